@@ -27,9 +27,10 @@ pub struct InvalidMirrorId(String);
 impl MirrorId {
     /// Checks an ID.
     pub fn new(name: &str) -> Result<Self, InvalidMirrorId> {
-        let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+        let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         // The key `claims` is beside the mirrors' directories.
-        let good = (1..=MAX_ID_BYTES).contains(&name.len()) && name.bytes().all(fits) && name != "claims";
+        let is_valid =
+            (1..=MAX_ID_BYTES).contains(&name.len()) && name.bytes().all(is_allowed) && name != "claims";
         if good { Ok(Self(name.to_owned())) } else { Err(InvalidMirrorId(name.to_owned())) }
     }
 
@@ -116,7 +117,7 @@ pub struct InitialSyncPolicy {
 /// Size limits of transactions, which shrink when the target refuses a transaction or answers late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The target's `--max-txn-ops`, as far as it is known: operations of one level.
+    /// The target's `--max-txn-ops`, as far as it is known: the limit of operations on one level of a nested transaction.
     pub level: usize,
     /// Operations in a transaction of changes. 1,024 operations block etcd's apply loop for 30 ms.
     pub stream_operations: usize,
@@ -150,10 +151,10 @@ impl Limits {
     /// Limits transactions to what may be written in one second.
     #[must_use]
     pub fn paced(self, keys: Option<u64>) -> Self {
-        let most = keys.and_then(|keys| usize::try_from(keys.max(1)).ok()).unwrap_or(usize::MAX);
+        let max_operations = keys.and_then(|keys| usize::try_from(keys.max(1)).ok()).unwrap_or(usize::MAX);
         Self {
-            stream_operations: self.stream_operations.min(most),
-            scan_operations: self.scan_operations.min(most),
+            stream_operations: self.stream_operations.min(max_operations),
+            scan_operations: self.scan_operations.min(max_operations),
             ..self
         }
     }
@@ -163,7 +164,7 @@ impl Limits {
 /// each such revision, two mirrors in opposite directions would answer each other's checkpoints for ever.
 pub(crate) const QUIET_REVISIONS: i64 = 500;
 
-/// Deletes of a scan that never need approval.
+/// Number of deletes that a scan may always make without approval, unless the source is empty.
 pub(crate) const FREE_DELETES: u64 = 1000;
 
 /// How many of the target's keys a scan may delete without approval: a fifth, but at least [`FREE_DELETES`].

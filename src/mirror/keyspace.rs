@@ -173,7 +173,7 @@ impl Keyspace {
         self.spans(Side::Source).iter().position(reaches_cursor)
     }
 
-    /// The corresponding span on the other side, for a span inside the mapping with index `place`.
+    /// The corresponding span on the other side, for a span of `side` inside the mapping with index `place`.
     pub(crate) fn opposite(&self, place: usize, span: &Span, side: Side) -> Option<Span> {
         let mapping = self.mappings.get(place)?;
         let own = Span::of_prefix(mapping.prefix(side).as_bytes());
@@ -297,7 +297,7 @@ fn compile_patterns(patterns: &[String]) -> Result<RegexSet, InvalidKeyspace> {
             long.len()
         )));
     }
-    let set = |patterns: &[String]| {
+    let compile = |patterns: &[String]| {
         RegexSetBuilder::new(patterns)
             .unicode(false)
             .dot_matches_new_line(true)
@@ -306,10 +306,10 @@ fn compile_patterns(patterns: &[String]) -> Result<RegexSet, InvalidKeyspace> {
     };
     // Each pattern is compiled alone first: `a)|(b` would become valid only by the brackets that are added later.
     for pattern in patterns {
-        set(std::slice::from_ref(pattern)).map_err(|error| invalid_pattern(pattern, &error))?;
+        compile(std::slice::from_ref(pattern)).map_err(|error| invalid_pattern(pattern, &error))?;
     }
-    let whole: Vec<String> = patterns.iter().map(|pattern| format!(r"\A(?:{pattern})\z")).collect();
-    set(&whole).map_err(|error| invalid_pattern(&patterns.join(" | "), &error))
+    let anchored: Vec<String> = patterns.iter().map(|pattern| format!(r"\A(?:{pattern})\z")).collect();
+    compile(&anchored).map_err(|error| invalid_pattern(&patterns.join(" | "), &error))
 }
 
 fn invalid_pattern(pattern: &str, error: &regex::Error) -> InvalidKeyspace {

@@ -19,7 +19,7 @@ use crate::switchover::leases::listing::{AttachedKeys, LeaseInfo, read_lease_det
 use crate::switchover::promote::expire_held_keys;
 use crate::text::shown;
 
-/// How often an agent renews a holding lease.
+/// How often an agent renews the first holding lease.
 const RENEW_INTERVAL: Duration = Duration::from_secs(5);
 /// Seconds without a renewal after which no agent is taken to run.
 const ABANDONED_SECONDS: i64 = 20;
@@ -53,7 +53,7 @@ pub async fn release(target: &Access, id: &MirrorId) -> Result<Option<Claim>, Re
         ];
         let mut then = vec![TxnOp::put(claims_key(), claims_text(&claims), None)];
         if own.owner.as_ref().is_some_and(agent_may_write) {
-            then.push(TxnOp::put(id.key("owner"), no_agent(), None));
+            then.push(TxnOp::put(id.key("owner"), owner_without_agent(), None));
         }
         let transaction = Txn::new().when(when).and_then(then);
         let answer = with_deadline(client.kv_client().txn(transaction)).await.map_err(failed)?;
@@ -74,7 +74,7 @@ fn compare_unchanged(key: Vec<u8>, stored: Option<&OwnKey>) -> Compare {
 }
 
 /// A value of the key `owner` that belongs to no running agent.
-fn no_agent() -> Vec<u8> {
+fn owner_without_agent() -> Vec<u8> {
     Owner { epoch: format!("{:032x}", rand::random::<u128>()), role: Role::Agent }.text()
 }
 
@@ -87,7 +87,7 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
         |why: String| ReleaseError(format!("they may not expire yet: {why}; repeat the command"));
     let failed = |error: Error| retry_error(describe_error(target, &error));
     let client = reach(target).await.map_err(|error| retry_error(error.to_string()))?;
-    if find_abandoned_copies(&client, id).await.map_err(failed)?.is_none() {
+    if find_held_copies(&client, id).await.map_err(failed)?.is_none() {
         return Ok(0);
     }
     for _ in 0..MAX_ATTEMPTS {
@@ -112,7 +112,7 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
                 compare_unchanged(id.key("checkpoint"), stored.as_ref()),
             ];
             let then = [
-                TxnOp::put(id.key("owner"), expected_owner.insert(no_agent()).clone(), None),
+                TxnOp::put(id.key("owner"), expected_owner.insert(owner_without_agent()).clone(), None),
                 TxnOp::put(id.key("checkpoint"), with_new_scan(checkpoint).text(), None),
             ];
             let answer = with_deadline(client.kv_client().txn(Txn::new().when(when).and_then(then))).await;
@@ -165,8 +165,8 @@ impl fmt::Display for AbandonedCopies {
     }
 }
 
-/// The keys on the mirror's holding leases; `None` if there are none.
-async fn find_abandoned_copies(client: &Client, id: &MirrorId) -> Result<Option<AbandonedCopies>, Error> {
+/// The keys on the mirror's holding leases, whether an agent runs or not; `None` if there are none.
+async fn find_held_copies(client: &Client, id: &MirrorId) -> Result<Option<AbandonedCopies>, Error> {
     let leases = read_lease_details(client, id.holding_leases().all().collect()).await?;
     let keys: BTreeSet<&Vec<u8>> = leases.iter().flat_map(LeaseInfo::listed_keys).collect();
     let found = AbandonedCopies {
@@ -192,7 +192,7 @@ pub async fn abandoned_copies(client: &Client) -> Result<Vec<AbandonedCopies>, E
             with_deadline(client.lease_client().time_to_live(id.holding_leases().ids().start, None)).await?;
         let is_renewed = lease.ttl() > 0 && lease.granted_ttl() - lease.ttl() < ABANDONED_SECONDS;
         if !is_renewed {
-            abandoned.extend(find_abandoned_copies(client, &id).await?);
+            abandoned.extend(find_held_copies(client, &id).await?);
         }
     }
     Ok(abandoned)

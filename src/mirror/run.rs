@@ -39,13 +39,15 @@ const RETRY_AFTER_STOP: Duration = Duration::from_secs(10);
 const MAX_RETRY_AFTER_STOP: Duration = Duration::from_mins(10);
 /// After this time source and target are read even if they seem unchanged: the mirror's last write may hide one just before it.
 const FULL_READ_INTERVAL: Duration = Duration::from_hours(1);
-/// A run with an end stops when source or target has denied a request for this long, which allows for a change of credentials.
+/// A run that is meant to end (any mode but `Follow`) stops when source or target has denied a request for this long,
+/// which allows for a change of credentials.
 const MAX_DENIAL_DURATION: Duration = Duration::from_secs(10);
 /// Interval at which the compacted revision of the source is read.
 const COMPACTION_POLL_INTERVAL: Duration = Duration::from_secs(30);
-const SOURCE: LogMessages = LogMessages { side: "source", begins: "no answer", ends: "answers" };
-const TARGET: LogMessages = LogMessages { side: "target", begins: "no answer", ends: "answers" };
-const WRITES: LogMessages = LogMessages { side: "target", begins: "takes no writes", ends: "takes writes" };
+const SOURCE_LOG: LogMessages = LogMessages { side: "source", begins: "no answer", ends: "answers" };
+const TARGET_LOG: LogMessages = LogMessages { side: "target", begins: "no answer", ends: "answers" };
+const WRITES_LOG: LogMessages =
+    LogMessages { side: "target", begins: "takes no writes", ends: "takes writes" };
 /// The error if the source answers everything except progress requests.
 const NO_PROGRESS_ANSWERS: &str = "the source does not report the progress of a watch; `etcd grpc-proxy` and balancers that \
                                    spread requests cannot be mirrored from: name the members themselves";
@@ -106,10 +108,10 @@ impl Report {
     pub fn history_margin(&self) -> Option<f64> {
         let view = self.view.as_ref().filter(|view| view.phase == Phase::Stream)?;
         let discarded = self.discarded?;
-        let left = (view.revision - discarded).max(0);
-        let kept = view.head - discarded;
-        let all = view.revision >= view.head;
-        Some(if all { 1.0 } else { (left as f64 / kept.max(1) as f64).min(1.0) })
+        let before_checkpoint = (view.revision - discarded).max(0);
+        let history = view.head - discarded;
+        let has_caught_up = view.revision >= view.head;
+        Some(if has_caught_up { 1.0 } else { (before_checkpoint as f64 / history.max(1) as f64).min(1.0) })
     }
 }
 
@@ -137,7 +139,8 @@ impl Trouble {
 pub struct SharedReport(Arc<Mutex<Report>>);
 
 impl SharedReport {
-    /// The current report. A panic of another task leaves it consistent, because each change is a single step.
+    /// Locks the report, for reading or writing. A panic of another task leaves it consistent, because each change is a
+    /// single step.
     pub fn read(&self) -> MutexGuard<'_, Report> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -187,8 +190,8 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
     let mut settings = request.settings.clone();
     let begun = Instant::now();
     let mut wait = RETRY_AFTER_STOP;
-    let mut before = None;
-    let mut read_at: Option<Heads> = None;
+    let mut previous_stop = None;
+    let mut heads_before_run: Option<Heads> = None;
     let without_strays =
         async || remove_stray_endpoints(&request.source, &request.target, &request.settings.id).await;
     loop {
@@ -208,7 +211,7 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
         let request = RunRequest { source, target, ..request.clone() };
         settings.epoch = format!("{:032x}", rand::random::<u128>());
         let session = Session::new(settings.clone(), &keyspace, &request, &shared_report, begun);
-        let (stop, ran) = tokio::select! {
+        let (stop, saw_checkpoint) = tokio::select! {
             ended = session.run_to_stop() => ended,
             never = poll_compaction(&request.source, &keyspace, &shared_report) => match never {},
         };
@@ -219,7 +222,7 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
             && !without_strays().await.is_ok_and(is_as_before)
         {
             settings.resync = false;
-            settings.ran |= ran;
+            settings.ran |= saw_checkpoint;
             tokio::time::sleep(FIRST_BACKOFF).await;
             continue;
         }
@@ -228,29 +231,29 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
         if stop.is_final() || settings.mode != Mode::Follow {
             return Ok(Ended::Stopped(stop));
         }
-        let same = stop.needs_full_read() && before == Some(discriminant(&stop));
-        wait = if same { (wait * 2).min(MAX_RETRY_AFTER_STOP) } else { RETRY_AFTER_STOP };
-        before = Some(discriminant(&stop));
+        let is_repeated_full_read = stop.needs_full_read() && previous_stop == Some(discriminant(&stop));
+        wait = if is_repeated_full_read { (wait * 2).min(MAX_RETRY_AFTER_STOP) } else { RETRY_AFTER_STOP };
+        previous_stop = Some(discriminant(&stop));
         tracing::warn!(reason = stop.reason(), "stopped, checks again in {} s: {stop}", wait.as_secs());
         let waited = async {
             tokio::time::sleep(wait).await;
             if stop.needs_full_read() {
-                wait_for_change(&request, &keyspace, &settings.epoch, read_at).await
+                wait_for_change(&request, &keyspace, &settings.epoch, heads_before_run).await
             } else {
                 None
             }
         };
-        read_at = tokio::select! {
+        heads_before_run = tokio::select! {
             heads = waited => heads,
             never = shared_report.grow_older() => match never {},
         };
         settings.resync = false;
-        settings.ran |= ran;
+        settings.ran |= saw_checkpoint;
     }
 }
 
-/// Waits until source or target may have changed since `before`, when the run `epoch` began. Until then a full read would
-/// find the same. Returns their current revisions, if both answer.
+/// Waits until source or target may have changed since `before`, when the run `epoch` began, because until then a full
+/// read would find the same; but at most [`FULL_READ_INTERVAL`]. Returns their current revisions, if both answer.
 async fn wait_for_change(
     request: &RunRequest,
     keyspace: &Keyspace,
@@ -298,13 +301,15 @@ struct Session<'a> {
     source_failures: u32,
     target_failures: u32,
     /// Number of failed writes in a row; successful reads in between do not reset it.
-    refusals: u32,
+    write_failures: u32,
     /// Whether the last request to the target was a write.
-    writes: bool,
+    last_request_was_write: bool,
     lease_problem: Option<RequestError>,
     pacer: Pacer,
     warned_of_version: bool,
-    scans: bool,
+    /// Whether the machine was scanning at the last report.
+    was_scanning: bool,
+    /// The task that counts the source's keys.
     counting: Option<AbortHandle>,
     lag: Lag,
     begun: Instant,
@@ -341,12 +346,12 @@ impl<'a> Session<'a> {
             watch_replies,
             source_failures: 0,
             target_failures: 0,
-            refusals: 0,
-            writes: false,
+            write_failures: 0,
+            last_request_was_write: false,
             lease_problem: None,
             pacer: Pacer::new(request.pace),
             warned_of_version: false,
-            scans: false,
+            was_scanning: false,
             counting: None,
             lag: Lag::default(),
             begun,
@@ -415,22 +420,22 @@ impl<'a> Session<'a> {
             Command::WriteSiteKey(value) => self.source.write_site(value),
             Command::Lease(request) => self.lessor.ask(request),
             Command::Commit(transaction) => {
-                self.writes = true;
-                let wait =
-                    backoff_with_jitter(self.refusals).max(self.pacer.wait(&transaction, Instant::now()));
+                self.last_request_was_write = true;
+                let wait = backoff_with_jitter(self.write_failures)
+                    .max(self.pacer.wait(&transaction, Instant::now()));
                 self.target.ask(Command::Commit(transaction), wait);
             }
             Command::GrantHoldingLease => {
-                self.writes = true;
-                self.target.ask(Command::GrantHoldingLease, backoff_with_jitter(self.refusals));
+                self.last_request_was_write = true;
+                self.target.ask(Command::GrantHoldingLease, backoff_with_jitter(self.write_failures));
             }
             command @ (Command::ReadOwnKeys | Command::CountTarget) => {
-                self.writes = false;
+                self.last_request_was_write = false;
                 self.target.ask(command, backoff_with_jitter(self.target_failures));
             }
             // These requests run beside the other requests to the target.
             command @ (Command::ReadTarget(..) | Command::CheckGap { .. }) => {
-                self.target.ask_as(
+                self.target.ask_as_owner(
                     self.machine.page_owner(),
                     command,
                     backoff_with_jitter(self.target_failures),
@@ -440,21 +445,21 @@ impl<'a> Session<'a> {
         None
     }
 
-    /// Counts failures, so that the next attempts wait longer.
+    /// Counts failures, so that the next attempts wait longer, and reports and logs them. Also notes samples for the lag.
     fn record_outcome(&mut self, event: &Event, problem: Option<RequestError>) {
         match event {
             Event::SourceDisconnected | Event::WatchEnded(_) | Event::WatchDenied(_) => {
                 self.source_failures += 1;
                 self.set_source_problem(problem);
             }
-            Event::TargetNoAnswer if self.writes => {
-                self.refusals += 1;
-                self.target.go_elsewhere();
+            Event::TargetNoAnswer if self.last_request_was_write => {
+                self.write_failures += 1;
+                self.target.switch_endpoint();
                 self.set_refusal(problem);
             }
             Event::TargetNoAnswer | Event::TargetPageLost(_) => {
                 self.target_failures += 1;
-                self.target.go_elsewhere();
+                self.target.switch_endpoint();
                 self.set_target_problem(problem);
             }
             Event::WatchAnswer(..) | Event::SourcePage(..) => {
@@ -463,7 +468,7 @@ impl<'a> Session<'a> {
             }
             Event::Committed(_) | Event::HoldingLeaseGranted => {
                 self.target_failures = 0;
-                self.refusals = 0;
+                self.write_failures = 0;
                 self.set_target_problem(None);
                 self.set_refusal(None);
             }
@@ -494,13 +499,13 @@ impl<'a> Session<'a> {
                 };
                 tracing::info!(cause, "the target refused a request; sending a different one");
             }
-            Event::Lease(_, silent) => self.record_lease_outcome(*silent, problem),
+            Event::Lease(_, failed_side) => self.record_lease_outcome(*failed_side, problem),
             // The answer was too large, or this endpoint gives none.
             Event::TargetPageTooLarge(_)
                 if problem.as_ref().is_some_and(|problem| problem.kind == ErrorKind::Timeout) =>
             {
                 self.target_failures += 1;
-                self.target.go_elsewhere();
+                self.target.switch_endpoint();
                 self.set_target_problem(problem);
             }
             Event::SourcePageTooLarge(_)
@@ -525,21 +530,21 @@ impl<'a> Session<'a> {
         let unanswered = || RequestError::new(ErrorKind::Denied(Denial::Protocol), NO_PROGRESS_ANSWERS);
         let problem = problem.or_else(|| self.machine.lacks_progress_answers().then(unanswered));
         let mut report = self.shared_report.read();
-        update_trouble(SOURCE, &mut report.source_problem, problem);
+        update_trouble(SOURCE_LOG, &mut report.source_problem, problem);
     }
 
     fn set_refusal(&mut self, problem: Option<RequestError>) {
         let mut report = self.shared_report.read();
-        update_trouble(WRITES, &mut report.target_refusal, problem);
+        update_trouble(WRITES_LOG, &mut report.target_refusal, problem);
     }
 
     /// Handles failures of lease requests. An unreachable source is reported by the other requests to it.
-    fn record_lease_outcome(&mut self, silent: Option<Side>, problem: Option<RequestError>) {
-        if let (Some(side), Some(problem)) = (silent, &problem) {
+    fn record_lease_outcome(&mut self, failed_side: Option<Side>, problem: Option<RequestError>) {
+        if let (Some(side), Some(problem)) = (failed_side, &problem) {
             tracing::debug!(?side, "leases: {problem}");
-            self.lessor.go_elsewhere(side);
+            self.lessor.switch_endpoint(side);
         }
-        let problem = if silent == Some(Side::Target) { problem } else { None };
+        let problem = if failed_side == Some(Side::Target) { problem } else { None };
         if problem != self.lease_problem {
             self.lease_problem = problem;
             self.set_target_problem(None);
@@ -549,7 +554,7 @@ impl<'a> Session<'a> {
     fn set_target_problem(&mut self, problem: Option<RequestError>) {
         let problem = problem.or_else(|| self.lease_problem.clone());
         let mut report = self.shared_report.read();
-        update_trouble(TARGET, &mut report.target_problem, problem);
+        update_trouble(TARGET_LOG, &mut report.target_problem, problem);
     }
 
     /// Counts the source's keys for the progress display; a scan does not need the number.
@@ -569,11 +574,11 @@ impl<'a> Session<'a> {
         let reached = if view.exact { view.revision } else { 0 };
         self.lag.reached(reached);
         let now = self.begun.elapsed();
-        let scans = matches!(view.phase, Phase::First | Phase::Resync | Phase::Counting);
-        if scans && !std::mem::replace(&mut self.scans, scans) {
+        let is_scanning = matches!(view.phase, Phase::First | Phase::Resync | Phase::Counting);
+        if is_scanning && !std::mem::replace(&mut self.was_scanning, is_scanning) {
             self.count_source();
         }
-        self.scans = scans;
+        self.was_scanning = is_scanning;
         let mut report = self.shared_report.read();
         report.lag = self.lag.age(now, reached);
         // The old reason stays until the mirror has made progress: a stopped mirror tries again every few seconds.
@@ -581,25 +586,25 @@ impl<'a> Session<'a> {
             report.stopped = None;
         }
         // A retry does not make the target newer, so the lag must not drop.
-        let least = if report.stopped.is_some() { report.lag_seconds } else { 0.0 };
-        report.lag_seconds = self.lag.seconds(now, reached).max(least);
+        let min_lag_seconds = if report.stopped.is_some() { report.lag_seconds } else { 0.0 };
+        report.lag_seconds = self.lag.seconds(now, reached).max(min_lag_seconds);
         if report.view.as_ref().map(|before| before.phase) != Some(view.phase) {
             log_phase(&view);
         }
         report.view = Some(view);
         if !has_pending_write {
             // The write took effect, only its answer was lost.
-            self.refusals = 0;
-            update_trouble(WRITES, &mut report.target_refusal, None);
+            self.write_failures = 0;
+            update_trouble(WRITES_LOG, &mut report.target_refusal, None);
         }
     }
 }
 
 impl Drop for Session<'_> {
     fn drop(&mut self) {
-        self.source.hang_up();
-        self.target.hang_up();
-        self.lessor.hang_up();
+        self.source.abort_requests();
+        self.target.abort_requests();
+        self.lessor.abort_requests();
         if let Some(task) = self.counting.take() {
             task.abort();
         }
@@ -649,8 +654,8 @@ fn log_gap_check(gap: &GapCheck) {
 
 /// Exponential backoff with jitter.
 fn backoff_with_jitter(failures: u32) -> Duration {
-    let Some(doubled) = failures.checked_sub(1) else { return Duration::ZERO };
-    let full = FIRST_BACKOFF.saturating_mul(1 << doubled.min(16)).min(MAX_BACKOFF);
+    let Some(doublings) = failures.checked_sub(1) else { return Duration::ZERO };
+    let full = FIRST_BACKOFF.saturating_mul(1 << doublings.min(16)).min(MAX_BACKOFF);
     full.mul_f64(0.5 + 0.5 * rand::random::<f64>())
 }
 

@@ -24,7 +24,7 @@ pub enum Stop {
         /// Hash of the plan, which approves exactly this scan.
         plan: String,
     },
-    /// Another agent has taken over.
+    /// Another agent has taken over. This has nothing to do with the fence that keeps writers out.
     #[error(
         "another agent of this mirror has taken over, so this one has stopped writing. Run only one agent per \
          mirror"
@@ -37,7 +37,7 @@ pub enum Stop {
     )]
     Promoted,
     /// The keys `site` of both sides do not allow this direction.
-    #[error("{}{}", .0, self.flags())]
+    #[error("{}{}", .0, self.flag_advice())]
     Site(SiteConflict),
     /// Source and target are the same cluster.
     #[error("source and target are the same cluster, {0}; set two different clusters")]
@@ -95,7 +95,7 @@ pub enum Stop {
     TargetDiffers(Counts),
     /// The source is a different cluster than before.
     #[error(
-        "the source is the cluster {seen}, but the target is a copy of {stored}. A scan would {}{}", describe_work(*.counts), self.flags()
+        "the source is the cluster {seen}, but the target is a copy of {stored}. A scan would {}{}", describe_work(*.counts), self.flag_advice()
     )]
     SourceChanged {
         /// Cluster ID in the checkpoint.
@@ -110,7 +110,7 @@ pub enum Stop {
     /// The source's history is shorter than the part that was already copied.
     #[error(
         "the source was restored to an older state: {what}. The target may have the only copy of the lost \
-         data. A scan would {}{}", describe_work(*.counts), self.flags()
+         data. A scan would {}{}", describe_work(*.counts), self.flag_advice()
     )]
     SourceRewound {
         /// The value that has decreased.
@@ -123,7 +123,7 @@ pub enum Stop {
     /// A scan would delete too many keys.
     #[error(
         "a scan has deleted {deleted} keys and would {}: this is above the limit. Check that the source is the \
-         right one{}", describe_work(*.counts), self.flags()
+         right one{}", describe_work(*.counts), self.flag_advice()
     )]
     PruneGuard {
         /// Changes that are left to do.
@@ -156,7 +156,7 @@ pub enum Stop {
          do not recreate leases"
     )]
     TooManyLeases(usize),
-    /// Source or target denies what the mirror needs, so a run with an end cannot finish.
+    /// Source or target denies what the mirror needs, so a run that is meant to end cannot finish.
     #[error("{0}")]
     Denied(String, Option<Denial>),
     /// The endpoints of the source, or of the target, belong to different clusters, and none is the recorded one.
@@ -169,7 +169,8 @@ pub enum Stop {
          or upgrade the source to {WITHOUT_QUIRKS}"
     )]
     RoleTooNarrow(String),
-    /// An agent runs no engine: its file cannot be used, or a decision or the other site is missing.
+    /// An agent's own problem, such as a file that cannot be used, a missing decision, or writers that are still kept
+    /// out.
     #[error("{}", .0.message)]
     Agent(Problem),
 }
@@ -252,15 +253,15 @@ impl Stop {
         )
     }
 
-    /// The message without its [`flags`](Self::flags). An agent names its own remedy.
+    /// The message without its [`flag_advice`](Self::flag_advice). An agent names its own remedy.
     pub(crate) fn description(&self) -> String {
         let mut message = self.to_string();
-        message.truncate(message.len() - self.flags().len());
+        message.truncate(message.len() - self.flag_advice().len());
         message
     }
 
     /// The end of a message that names the flags which approve a plan or reverse the direction.
-    fn flags(&self) -> String {
+    fn flag_advice(&self) -> String {
         if let Self::SourceChanged { plan, .. } | Self::SourceRewound { plan, .. } = self {
             format!("; if that is meant, permit it with --resync={plan}")
         } else if let Self::PruneGuard { plan, .. } = self {

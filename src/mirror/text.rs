@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Deserializer, Serializer};
 
+/// A key as text.
 pub fn shown(key: &[u8]) -> String {
     let mut text = String::with_capacity(key.len());
     for byte in key {

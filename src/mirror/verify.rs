@@ -112,9 +112,9 @@ pub async fn verify_changed(
     id: &MirrorId,
     changes: &[WatchEvent],
 ) -> Result<VerifyResult, VerifyError> {
-    let upto = changes.iter().filter(|event| event.revision <= target_state.revision);
+    let copied = changes.iter().filter(|event| event.revision <= target_state.revision);
     let newest: BTreeMap<&[u8], &WatchEvent> =
-        upto.map(|event| (event.change.key.as_slice(), event)).collect();
+        copied.map(|event| (event.change.key.as_slice(), event)).collect();
     let newest = newest.into_values().collect::<Vec<_>>();
     let holding = id.holding_leases();
     let read = futures::stream::iter(split_into_batches(&newest)).map(|batch| target_state.entries(batch));
@@ -126,17 +126,17 @@ pub async fn verify_changed(
     let revision = target_state.revision;
     let target_revision = target_state.target_revision;
     let mut result = VerifyResult { revision, target_revision, counts: Counts::default(), named: Vec::new() };
-    for (event, there) in newest.into_iter().zip(read.into_iter().flatten()) {
+    for (event, in_target) in newest.into_iter().zip(read.into_iter().flatten()) {
         let KeyChange { key, value, lease } = event.change.clone();
-        let here = value.map(|value| PageEntry { key, value, lease, modified: event.revision });
+        let in_source = value.map(|value| PageEntry { key, value, lease, modified: event.revision });
         let compared = compare(
             &target_state.keyspace,
             target_state.config.leases,
             holding,
-            here.as_slice(),
-            there.as_slice(),
+            in_source.as_slice(),
+            in_target.as_slice(),
         );
-        result.add(compared.map_err(unmapped_key_error)?);
+        result.add(compared.map_err(nameless_key_error)?);
     }
     Ok(result)
 }
@@ -212,11 +212,11 @@ pub async fn target_state(target: &Access, id: &MirrorId) -> Result<TargetState,
     let keyspace = checkpoint.config.keyspace().map_err(|problem| VerifyError(problem.to_string()))?;
     // The checkpoint's own revision is the newest one for which the checkpoint is certainly valid: later, leases may have ended.
     // But while the source is idle the target can move on, and compact that revision. The mirror has written nothing since.
-    let is_gone = own.revision > stored.modified
+    let was_compacted = own.revision > stored.modified
         && is_compacted(&client, id, stored.modified)
             .await
             .map_err(|error| VerifyError(describe_error(target, &error)))?;
-    let target_revision = if is_gone { own.revision } else { stored.modified };
+    let target_revision = if was_compacted { own.revision } else { stored.modified };
     Ok(TargetState { client, revision, target_revision, keyspace, config: checkpoint.config })
 }
 
@@ -232,12 +232,12 @@ impl VerifyResult {
     fn add(&mut self, compared: Compared) {
         self.counts.equal += compared.equal;
         self.counts.add(&compared.differing);
-        let room = MAX_NAMED_KEYS.saturating_sub(self.named.len());
-        self.named.extend(compared.differing.into_iter().take(room));
+        let free_places = MAX_NAMED_KEYS.saturating_sub(self.named.len());
+        self.named.extend(compared.differing.into_iter().take(free_places));
     }
 }
 
-fn unmapped_key_error(Nameless(key): Nameless) -> VerifyError {
+fn nameless_key_error(Nameless(key): Nameless) -> VerifyError {
     VerifyError(format!("the key {} has no target name", shown(&key)))
 }
 
@@ -262,7 +262,7 @@ impl PairReader {
     ) -> Result<(Compared, Option<Vec<u8>>), VerifyError> {
         let Part { source, target, end } = self.part(place, cursor).await?;
         let compared = compare(&self.keyspace, self.config.leases, self.holding, &source, &target);
-        Ok((compared.map_err(unmapped_key_error)?, end))
+        Ok((compared.map_err(nameless_key_error)?, end))
     }
 
     /// Reads one page of both sides, from `cursor` on in the mapping with index `place`.
@@ -270,11 +270,11 @@ impl PairReader {
         let spans = self.keyspace.spans(Side::Source);
         let everything = Span { start: vec![0], end: None };
         let span = spans.get(place).map_or(everything, |span| span.from(cursor));
-        let here = self.read(&self.source, &span).await?;
-        let mut end = page_bound(&here, &span);
+        let source_page = self.read(&self.source, &span).await?;
+        let mut end = page_bound(&source_page, &span);
         let part = Span { start: span.start.clone(), end: end.clone() };
-        let there = self.keyspace.opposite(place, &part, Side::Source).unwrap_or(part);
-        let target = self.read(&self.target, &there).await?;
+        let target_span = self.keyspace.opposite(place, &part, Side::Source).unwrap_or(part);
+        let target = self.read(&self.target, &target_span).await?;
         if target.more
             && let Some(last) = target.entries.last()
         {
@@ -282,7 +282,7 @@ impl PairReader {
             end = self.keyspace.opposite(place, &part, Side::Target).and_then(|span| span.end);
         }
         let before = |entry: &PageEntry| end.as_ref().is_none_or(|end| entry.key < *end);
-        let source = here.entries.into_iter().filter(before).collect();
+        let source = source_page.entries.into_iter().filter(before).collect();
         Ok(Part { source, target: target.entries, end })
     }
 

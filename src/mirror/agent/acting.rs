@@ -29,13 +29,14 @@ impl Agent {
         }
     }
 
-    /// Decides from etcd's records: a change of the file alone never swaps source and target.
+    /// Chooses the next action from etcd's records, and updates the facts for the status. A change of the file alone
+    /// never swaps source and target.
     fn check_records(&self, config: &AgentConfig) -> NextAction {
         let mut state = self.state();
         let records = state.records();
         let next_action = next_action(config, &records, state.agree(config));
-        state.unread = records.iter().any(Option::is_none);
-        let unread = state.unread;
+        state.lacks_records = records.iter().any(Option::is_none);
+        let lacks_records = state.lacks_records;
         if let NextAction::Switch { old, to }
         | NextAction::TakeBack { old, to }
         | NextAction::Reverse { old, to, .. } = &next_action
@@ -43,7 +44,7 @@ impl Agent {
             if old.fences_roles() && engine_settings::writers(old, &old.active).is_ok() {
                 state.open_switch = Some((old.clone(), to.clone()));
             }
-        } else if !unread {
+        } else if !lacks_records {
             state.open_switch = None;
         }
         let known = &mut state.known;
@@ -65,15 +66,19 @@ impl Agent {
             NextAction::Follow(config) => {
                 known.recorded = None;
                 known.notice = None;
-                if !unread {
+                if !lacks_records {
                     close_finished_switchover(known, &config.active);
                 }
             }
             NextAction::NoFence(old) | NextAction::NotAsked(old) => {
                 known.recorded = Some(old.active.clone());
-                let asked = matches!(next_action, NextAction::NoFence(_));
-                known.notice = Some(if asked { no_fence(config, old) } else { not_asked(config, old) });
-                if !unread {
+                let is_requested = matches!(next_action, NextAction::NoFence(_));
+                known.notice = Some(if is_requested {
+                    no_fence_problem(config, old)
+                } else {
+                    not_asked_problem(config, old)
+                });
+                if !lacks_records {
                     close_finished_switchover(known, &old.active);
                 }
             }
@@ -87,21 +92,21 @@ impl Agent {
         next_action
     }
 
-    /// Resolves when the records call for an action other than copying. Only records that were unreadable before, or that made the
-    /// engine stop, are checked.
+    /// Resolves when the records call for an action other than copying in the file's direction. They are checked only if
+    /// a site's records were missing before, or have made the engine stop.
     async fn wait_for_other_action(&self, config: &AgentConfig) {
         loop {
             tokio::time::sleep(RECORDS_RECHECK_PAUSE).await;
             let stopped = matches!(self.shared_report.read().stopped, Some(Stop::Site(_) | Stop::Promoted));
             let mut state = self.state();
-            if stopped || state.unread {
+            if stopped || state.lacks_records {
                 let records = state.records();
                 if next_action(config, &records, state.agree(config))
                     != NextAction::Follow(Box::new(config.clone()))
                 {
                     return;
                 }
-                state.unread = records.iter().any(Option::is_none);
+                state.lacks_records = records.iter().any(Option::is_none);
                 state.known.problem = silent_site_problem(config, &records, state.known.switch.as_ref());
             }
         }
@@ -109,7 +114,7 @@ impl Agent {
 }
 
 /// The file requests a switch, but has no fence for it.
-fn no_fence(config: &AgentConfig, old: &AgentConfig) -> Problem {
+fn no_fence_problem(config: &AgentConfig, old: &AgentConfig) -> Problem {
     let from = &old.active;
     let to = &config.active;
     let name = &config.name;
@@ -129,7 +134,7 @@ fn no_fence(config: &AgentConfig, old: &AgentConfig) -> Problem {
 }
 
 /// The file names a site that is not active, but no switch was requested since the other one became active.
-fn not_asked(config: &AgentConfig, old: &AgentConfig) -> Problem {
+fn not_asked_problem(config: &AgentConfig, old: &AgentConfig) -> Problem {
     let message = format!(
         "{} is still active, although the file says {}: that entry is older than the last switch, and only a change of \
          active requests a switch. Write active: {}; to switch, write active: {} after that.",

@@ -23,16 +23,16 @@ impl Agent {
         let Ok(request) = self.run_request(config) else {
             return std::future::pending().await;
         };
-        let every = config.verify.map(|verify| Duration::from_secs(verify.every_seconds));
-        let first = if self.is_new_request(config, |requests| &requests.verify) {
+        let interval = config.verify.map(|verify| Duration::from_secs(verify.every_seconds));
+        let first_wait = if self.is_new_request(config, |requests| &requests.verify) {
             Some(Duration::ZERO)
         } else {
-            every
+            interval
         };
         let source = request.source.clone();
         let target = request.target.clone();
         let id = request.settings.id.clone();
-        let compare = self.compare(&source, &target, id.clone(), first, every);
+        let compare = self.compare(&source, &target, id.clone(), first_wait, interval);
         tokio::select! {
             ended = self.mirror(request) => RunOutcome::Ended(ended),
             never = compare => match never {},
@@ -46,8 +46,9 @@ impl Agent {
         engine_settings::run_request(config, self.is_new_request(config, |requests| &requests.resync))
     }
 
-    fn is_new_request(&self, config: &AgentConfig, of: fn(&Requests) -> &Option<String>) -> bool {
-        of(&config.requests).is_some() && of(&self.state().known.done) != of(&config.requests)
+    /// Whether the file has a request in this field that is not done yet.
+    fn is_new_request(&self, config: &AgentConfig, field: fn(&Requests) -> &Option<String>) -> bool {
+        field(&config.requests).is_some() && field(&self.state().known.done) != field(&config.requests)
     }
 
     pub(super) fn record_comparison(&self, verdict: &VerifyResult) {
@@ -74,6 +75,7 @@ impl Agent {
         });
     }
 
+    /// Runs the engine until it stops for good.
     pub(super) async fn mirror(&self, request: RunRequest) -> Ended {
         match run(request, self.shared_report.clone(), std::future::pending()).await {
             Ok(ended) => ended,
@@ -85,23 +87,23 @@ impl Agent {
         }
     }
 
-    /// Compares both sides regularly. Copying stops when this function returns, so it never returns if no comparison is
-    /// wanted.
+    /// Compares both sides after `first_wait`, and then at each `interval`. Never returns, even if no comparison is
+    /// wanted, because copying would stop with it.
     async fn compare(
         &self,
         source: &Access,
         target: &Access,
         id: MirrorId,
-        first: Option<Duration>,
-        every: Option<Duration>,
+        first_wait: Option<Duration>,
+        interval: Option<Duration>,
     ) -> Infallible {
-        let mut next = first;
-        while let Some(wait) = next {
+        let mut next_wait = first_wait;
+        while let Some(wait) = next_wait {
             tokio::time::sleep(wait).await;
-            next = match verify(source, target, &id).await {
+            next_wait = match verify(source, target, &id).await {
                 Ok(verdict) => {
                     self.record_comparison(&verdict);
-                    every
+                    interval
                 }
                 Err(error) => {
                     tracing::info!("both sides were not compared: {error}");

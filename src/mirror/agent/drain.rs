@@ -14,15 +14,16 @@ use crate::stop::Stop;
 use crate::switchover::permissions::Writers;
 use crate::verify::{VerifyResult, target_state, verify, verify_changed};
 
-/// Deadline for the target to come so near that writers can be kept out; or, if a user has stopped the writers, to get the rest.
+/// Deadline for the target to come so close to the source that writers can be fenced; or, if a user has stopped the
+/// writers, to get the remaining changes.
 pub(super) const DRAIN_LIMIT: Duration = Duration::from_mins(10);
-/// The target is near if it gets the newest changes within this time.
+/// The target is close enough if it gets the newest changes within this time.
 const NEAR_WITHIN: Duration = Duration::from_secs(5);
 /// How long the target may refuse writes during a switchover. An expired auth token is replaced within this time.
 const MAX_REFUSAL_DURATION: Duration = Duration::from_secs(1);
 /// Maximum number of retries of a switchover's comparison, and of rounds that compare the changes since the last one.
 const MAX_COMPARISONS: u32 = 12;
-/// Changes that can be compared while writers wait.
+/// Number of changes that is small enough to be compared while writers wait.
 const MAX_CHANGES_WHILE_WRITERS_WAIT: usize = 1000;
 /// How often the report is checked for whether the last write was copied.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -38,15 +39,16 @@ pub(super) struct Copied {
 }
 
 impl Agent {
-    /// While clients still write, repeatedly compares the changes since the revision `equal`, until few are left and the target
-    /// gets them quickly. Returns the revision of the source up to which both sides were equal.
+    /// While clients still write, repeatedly compares the changes since the revision `equal`, until the target gets them
+    /// quickly, and few are left or [`MAX_COMPARISONS`] rounds have passed. Returns the revision of the source up to
+    /// which both sides were equal.
     pub(super) async fn catch_up(
         &self,
         request: &RunRequest,
         writers: Option<&Writers>,
         mut equal: i64,
     ) -> Result<i64, Problem> {
-        let near = async {
+        let close_enough = async {
             let mut rounds = 0_u32;
             loop {
                 let Some((verdict, changes)) = compare_changes_since(request, writers, equal).await? else {
@@ -72,7 +74,7 @@ impl Agent {
                 }
             }
         };
-        tokio::time::timeout(DRAIN_LIMIT, near).await.map_err(|_| not_drained_problem())?
+        tokio::time::timeout(DRAIN_LIMIT, close_enough).await.map_err(|_| not_drained_problem())?
     }
 
     /// Waits until the target has everything up to this revision of the source. The caller sets the deadline.
@@ -138,7 +140,7 @@ impl Agent {
         }
     }
 
-    /// Compares both sides; retries for a while if that is not possible yet.
+    /// Compares all keys, and fails if any differ. Retries for a while if no comparison is possible yet.
     pub(super) async fn require_equal_sites(&self, request: &RunRequest) -> Result<VerifyResult, Problem> {
         let mut tries = 0;
         loop {
@@ -169,7 +171,8 @@ pub(super) fn not_drained_problem() -> Problem {
     refusal_problem(format!("the target did not catch up with the source within {} s", DRAIN_LIMIT.as_secs()))
 }
 
-/// Compares the keys that have changed since both sides were equal. `None` if the changes are not known.
+/// Compares the keys that have changed since both sides were equal, and fails if any differ. `None` if the changes are
+/// not known.
 async fn compare_changes_since(
     request: &RunRequest,
     writers: Option<&Writers>,
@@ -183,7 +186,7 @@ async fn compare_changes_since(
     Ok(Some((require_no_difference(verdict)?, changes)))
 }
 
-/// Revision of the last change.
+/// Revision of the last change; 0 if there is none.
 pub(super) fn last_revision(changes: &Changes) -> i64 {
     changes.events.last().map_or(0, |event| event.revision)
 }
@@ -194,9 +197,9 @@ pub(super) async fn read_source_changes(
     writers: Option<&Writers>,
     since: i64,
 ) -> Option<Changes> {
-    let side = writers.map_or(&request.source, |writers| &writers.root);
+    let access = writers.map_or(&request.source, |writers| &writers.root);
     let settings = &request.settings;
     let keyspace = settings.config.keyspace().ok()?;
-    let changes = changes::changes(side, &settings.id, &keyspace, since).await;
+    let changes = changes::changes(access, &settings.id, &keyspace, since).await;
     changes.inspect_err(|error| tracing::info!("the newest changes are not known: {error}")).ok()?
 }

@@ -75,11 +75,12 @@ impl Sight {
         }
     }
 
-    /// Whether the site is silent or empty, and so cannot be serving as the active one.
+    /// Whether the site is silent or empty. Only such a site, or one that competes for being active, can be given up.
     pub(super) fn is_lost(&self) -> bool {
         matches!(self, Self::Silent | Self::Empty)
     }
 
+    /// Whether the site has answered, with records or without.
     fn is_known(&self) -> bool {
         matches!(self, Self::Recorded(_) | Self::Empty)
     }
@@ -96,19 +97,21 @@ impl Records {
 
     /// Whether this site follows `active`, in the same term or in one from before `active` continued alone.
     fn follows(&self, active: &Self) -> bool {
-        let went_on = active.keys.site.active_since.is_some() && active.term() > self.term();
-        !self.is_active() && active.is_active() && (active.term() == self.term() || went_on)
+        let continued_alone = active.keys.site.active_since.is_some() && active.term() > self.term();
+        !self.is_active() && active.is_active() && (active.term() == self.term() || continued_alone)
     }
 
-    fn refuses(&self, gives_up: &GivesUp) -> bool {
+    /// Whether this site has recorded a refusal of this `givesUp`, or of a later attempt in its term.
+    fn has_refused(&self, gives_up: &GivesUp) -> bool {
         gives_up.attempt <= self.refusals.of(gives_up.term)
     }
 
     /// Whether the site's own agent has work left from its promotion.
-    fn opens(&self) -> bool {
+    fn has_opening_left(&self) -> bool {
         self.must_be_raised() || (self.opening.is_some() && !self.keys.begun)
     }
 
+    /// Whether the promotion is incomplete: the site's revision must still be raised, or its lock queues put in order.
     fn must_be_raised(&self) -> bool {
         self.opening.is_some_and(|opening| opening.above.is_some())
     }
@@ -147,7 +150,7 @@ impl<'a> Situation<'a> {
     }
 
     /// The sites that this agent is responsible for.
-    fn own(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+    fn own_sites(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         let config = self.config;
         let names = config.sites.iter().map(|site| site.name.as_str());
         names.filter(|name| config.site.as_deref().is_none_or(|own| own == *name))
@@ -199,16 +202,16 @@ impl<'a> Situation<'a> {
             && gives_up.site == site
             && latest.site == site
             && latest.term.checked_sub(gives_up.term).is_some_and(|later| later <= 1)
-            && self.sight(site).records().is_none_or(|own| !own.refuses(gives_up))
+            && self.sight(site).records().is_none_or(|own| !own.has_refused(gives_up))
             && !self.sight(self.other(site)).is_known()
     }
 
     /// The verdict on `givesUp`; `None` if the file gives up no site, if the failover is done, or if the other agent decides.
     pub fn verdict(&self) -> Option<Verdict> {
         let gives_up = self.config.gives_up.as_ref()?;
-        let remaining = self.own().find(|site| *site != gives_up.site)?;
+        let remaining = self.own_sites().find(|site| *site != gives_up.site)?;
         let own = self.sight(remaining).records().filter(|own| own.term() <= gives_up.term)?;
-        if own.refuses(gives_up) {
+        if own.has_refused(gives_up) {
             return Some(Verdict::Recorded);
         }
         if self.failover(remaining).is_none_or(|possible| possible.term != gives_up.term) {
@@ -218,8 +221,8 @@ impl<'a> Situation<'a> {
             return Some(Verdict::UnfinishedScan);
         }
         // One site takes the even terms and the other one the odd ones, so that no two are active in the same term (S1).
-        let is_active_then = own.is_active() == (gives_up.term - own.term()).is_multiple_of(2);
-        Some(Verdict::Accepted(gives_up.term.saturating_add(if is_active_then { 2 } else { 1 })))
+        let is_active_in_named_term = own.is_active() == (gives_up.term - own.term()).is_multiple_of(2);
+        Some(Verdict::Accepted(gives_up.term.saturating_add(if is_active_in_named_term { 2 } else { 1 })))
     }
 
     /// The `givesUp` that would make this site the only active one. That is possible if the other site is lost, or if both are
@@ -244,10 +247,10 @@ impl<'a> Situation<'a> {
         let is_needed =
             |site: &&str| match (self.sight(site).records(), self.sight(self.other(site)).records()) {
                 (Some(own), Some(other)) => other.keys.site.promoted_in() != own.term().saturating_add(1),
-                (Some(own), None) => latest.site != *site || (own.keys.fenced && !own.opens()),
+                (Some(own), None) => latest.site != *site || (own.keys.fenced && !own.has_opening_left()),
                 (None, _) => false,
             };
-        self.own().filter(is_needed).find_map(|site| self.failover(site))
+        self.own_sites().filter(is_needed).find_map(|site| self.failover(site))
     }
 
     pub fn duty(&self) -> Duty {
@@ -258,12 +261,12 @@ impl<'a> Situation<'a> {
             (Some(Verdict::Refused), _) => return Duty::Refuse,
             (Some(Verdict::Accepted(_) | Verdict::Recorded | Verdict::UnfinishedScan) | None, _) => {}
         }
-        if let Some(duty) = self.own().find_map(|site| self.duty_at(site)) {
+        if let Some(duty) = self.own_sites().find_map(|site| self.duty_at(site)) {
             return duty;
         }
         let wanted = &self.config.active;
         match self.realignment_term() {
-            Some(term) if self.own().any(|site| site == wanted) => {
+            Some(term) if self.own_sites().any(|site| site == wanted) => {
                 Duty::Realign { site: wanted.clone(), term }
             }
             None if self.acts() => Duty::Act,
@@ -277,8 +280,8 @@ impl<'a> Situation<'a> {
         // A term in which the wanted site is or would be active: each site has the even terms or the odd ones.
         let (fits, own_term) = match self.sight(&self.config.active) {
             Sight::Recorded(own) => {
-                let has_return = own.is_active() && other.is_active() && own.term() != other.term();
-                let fits = has_return || own.follows(other) || other.follows(own);
+                let one_has_returned = own.is_active() && other.is_active() && own.term() != other.term();
+                let fits = one_has_returned || own.follows(other) || other.follows(own);
                 (fits, own.term().saturating_add(u64::from(!own.is_active())))
             }
             Sight::Empty => (other.is_active(), other.term()),
@@ -287,9 +290,9 @@ impl<'a> Situation<'a> {
         if fits {
             return None;
         }
-        let given_up = self.config.gives_up.as_ref().map_or(0, |gives_up| gives_up.term);
-        let remembered = self.remembered.map_or(0, |active| active.term);
-        let next = own_term.max(other.term()).max(given_up).max(remembered).saturating_add(1);
+        let given_up_term = self.config.gives_up.as_ref().map_or(0, |gives_up| gives_up.term);
+        let remembered_term = self.remembered.map_or(0, |active| active.term);
+        let next = own_term.max(other.term()).max(given_up_term).max(remembered_term).saturating_add(1);
         Some(next.saturating_add((next - own_term) % 2))
     }
 
@@ -308,7 +311,7 @@ impl<'a> Situation<'a> {
             return self.config.site.is_some().then_some(Duty::Withdraw { site, fenced: own.keys.fenced });
         }
         // If the other site is active too, the steps for its return open this site.
-        if other.map_or(own.opens(), |other| own.must_be_raised() && !other.is_active()) {
+        if other.map_or(own.has_opening_left(), |other| own.must_be_raised() && !other.is_active()) {
             return Some(Duty::Open { site });
         }
         // A switch cannot be cancelled at an active site. The steps of that site's return lift the fence instead.
@@ -320,19 +323,20 @@ impl<'a> Situation<'a> {
             return None;
         }
         let can_cancel = own.unsent.is_some() || other.is_some();
-        let is_left = own.keys.fenced && can_cancel && !self.acts();
-        (is_left || own.unsent == Some(Unsent::Lifting))
+        let is_fence_abandoned = own.keys.fenced && can_cancel && !self.acts();
+        (is_fence_abandoned || own.unsent == Some(Unsent::Lifting))
             .then_some(Duty::Lift { site, fenced_at: own.fenced_at })
     }
 
+    /// Whether this agent is the one that copies and switches (P1).
     fn acts(&self) -> bool {
         let Some(site) = &self.config.site else { return true };
-        let is_wanted = self.config.active == *site;
+        let file_names_own_site = self.config.active == *site;
         match (self.sight(site), self.sight(self.other(site))) {
             (Sight::Recorded(own), _) if !own.is_active() => true,
             (Sight::Recorded(own), Sight::Recorded(other)) => other.is_active() && own.term() > other.term(),
             (Sight::Empty, Sight::Recorded(other)) => other.is_active(),
-            (Sight::Empty, Sight::Empty) => !is_wanted,
+            (Sight::Empty, Sight::Empty) => !file_names_own_site,
             (Sight::Recorded(_) | Sight::Empty | Sight::Silent | Sight::Unreadable, _) => false,
         }
     }

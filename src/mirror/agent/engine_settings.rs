@@ -92,19 +92,24 @@ pub fn writers(config: &AgentConfig, site: &str) -> Result<Option<Writers>, Prob
 
 /// Access to both sides for a switch.
 pub(super) fn access_to_both_sites(old: &AgentConfig, to: &str) -> Result<BothSides, Problem> {
-    let renames = old
+    let renames_keys = old
         .mappings
         .iter()
         .any(|prefixes| prefixes.values().any(|one| prefixes.values().any(|other| one != other)));
-    if renames && !old.ignore.is_empty() && old.ignore_site.is_none() {
+    if renames_keys && !old.ignore.is_empty() && old.ignore_site.is_none() {
         return Err(refusal_problem(
             "the mappings rename keys, so ignoreSite must say which site's names the ignore patterns match"
                 .to_owned(),
         ));
     }
-    let there = run_request(old, false)?;
-    let back = run_request(&old.with_active(to), false)?;
-    Ok(BothSides { id: there.settings.id, old: there.source, new: there.target, back: back.settings.config })
+    let forward = run_request(old, false)?;
+    let backward = run_request(&old.with_active(to), false)?;
+    Ok(BothSides {
+        id: forward.settings.id,
+        old: forward.source,
+        new: forward.target,
+        back: backward.settings.config,
+    })
 }
 
 /// The mirror's own access to a site.
@@ -170,8 +175,8 @@ fn check_file_pairs(place: &str, credentials: &CredentialFiles) -> Result<(), Pr
         ("certificateFile", certificate_file, "keyFile", key_file, ProblemReason::CertificateRefused),
         ("userFile", user_file, "passwordFile", password_file, ProblemReason::CredentialsRefused),
     ];
-    for (one, here, other, there, reason) in halves {
-        let (given, missing) = match (here, there) {
+    for (one, one_file, other, other_file, reason) in halves {
+        let (given, missing) = match (one_file, other_file) {
             (Some(_), None) => (one, other),
             (None, Some(_)) => (other, one),
             (Some(_), Some(_)) | (None, None) => continue,
@@ -186,16 +191,17 @@ fn key_mappings(config: &AgentConfig, source: &str, target: &str) -> Result<Vec<
         return Ok(Config::whole().mappings);
     }
     let mapping = |prefixes: &std::collections::BTreeMap<String, String>| {
-        let of = |site: &str| {
+        let prefix_at = |site: &str| {
             let missing =
                 || format!("mappings: one lacks a prefix for the site {site:?}; name both sites in each");
             prefixes.get(site).cloned().ok_or_else(|| new_problem(ProblemReason::MappingInvalid, missing()))
         };
-        Ok(Mapping { source: of(source)?, target: of(target)? })
+        Ok(Mapping { source: prefix_at(source)?, target: prefix_at(target)? })
     };
     config.mappings.iter().map(mapping).collect()
 }
 
+/// The side whose key names the `ignore` patterns match.
 fn ignore_at(config: &AgentConfig, target: &str) -> Result<Side, Problem> {
     match config.ignore_site.as_deref() {
         None => Ok(Side::Source),

@@ -27,6 +27,8 @@ const MAX_SILENCE: Duration = Duration::from_secs(10);
 const MAX_WAIT: Duration = Duration::from_mins(5);
 
 impl Agent {
+    /// Cleans up the leases after each promotion. Begins again when the active site or its term changes, or when the
+    /// other site begins to follow.
     pub(super) async fn end_former_leases(&self, config: &AgentConfig) -> Infallible {
         loop {
             let (active, is_followed) = self.promoted_site(config);
@@ -60,34 +62,34 @@ impl Agent {
     /// The active site, if it was promoted from a follower; and whether the other site follows it now.
     fn promoted_site(&self, config: &AgentConfig) -> (Option<ActiveSite>, bool) {
         let known = &self.state().known;
-        let has_followed = |active: &ActiveSite| {
+        let was_promoted = |active: &ActiveSite| {
             let own = known.reading(config, &active.site).sight.records();
             active.term > FIRST_TERM && own.is_some_and(|own| is_active_in(own, active.term))
         };
-        (known.situation(config).latest().filter(has_followed), known.direction(config).is_some())
+        (known.situation(config).latest().filter(was_promoted), known.direction(config).is_some())
     }
 
     async fn end_leases_of_term(&self, config: &AgentConfig, active: &ActiveSite) -> Result<(), Problem> {
         let old = config.with_active(config.other(&active.site));
         let pair = access_to_both_sites(&old, &active.site)?;
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let mut answered_at = Instant::now();
         let mut are_sessions_ended = false;
         let mut are_copies_expiring = false;
         loop {
-            let is_late = begun.elapsed() > MAX_WAIT;
+            let has_waited_too_long = started_at.elapsed() > MAX_WAIT;
             let reading = self.reading(&old.active);
             if let Some(other) = reading.sight.records() {
                 answered_at = Instant::now();
                 if !other.is_active() && other.term() == active.term && !are_sessions_ended {
-                    match end_sessions(&old, &pair, is_late).await {
+                    match end_sessions(&old, &pair, has_waited_too_long).await {
                         Ok(are_ended) => are_sessions_ended = are_ended,
                         Err(error) => tracing::warn!("leases of {} are not revoked yet: {error}", old.active),
                     }
                 }
             }
             let is_silent = answered_at.elapsed() > MAX_SILENCE && reading.sight.records().is_none();
-            if !are_copies_expiring && (are_sessions_ended || is_silent || is_late) {
+            if !are_copies_expiring && (are_sessions_ended || is_silent || has_waited_too_long) {
                 match expire_copies(&pair, active.term).await {
                     Ok(()) => are_copies_expiring = true,
                     Err(error) => {
@@ -98,7 +100,7 @@ impl Agent {
             if are_sessions_ended && are_copies_expiring {
                 return Ok(());
             }
-            tokio::time::sleep((begun.elapsed() / 4).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
+            tokio::time::sleep((started_at.elapsed() / 4).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
         }
     }
 }
@@ -107,13 +109,18 @@ fn is_active_in(records: &Records, term: u64) -> bool {
     records.is_active() && records.term() == term
 }
 
-/// Revokes the old site's leases that are empty by now, and returns whether none is left to wait for.
-async fn end_sessions(old: &AgentConfig, pair: &BothSides, is_late: bool) -> Result<bool, SwitchError> {
+/// Revokes the old site's leases that are empty by now, and returns whether none is left to wait for. With `leases:
+/// Recreate`, after [`MAX_WAIT`] it only deletes their list.
+async fn end_sessions(
+    old: &AgentConfig,
+    pair: &BothSides,
+    has_waited_too_long: bool,
+) -> Result<bool, SwitchError> {
     let access = &pair.old;
     let follower = connect_to_site(access).await?;
     let active = match old.leases {
         // The leases that are left have clients at the new site.
-        LeasePolicy::Recreate if is_late => {
+        LeasePolicy::Recreate if has_waited_too_long => {
             return sessions::delete_list(&follower, &pair.id)
                 .await
                 .map(|()| true)

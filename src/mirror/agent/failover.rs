@@ -25,9 +25,9 @@ const LOST_SITE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const FENCE_OVERDUE_AFTER: Duration = KEPT_OUT.saturating_add(Duration::from_secs(5));
 
 impl Agent {
-    /// Reports a failed step, and waits before it is tried again.
-    pub(super) async fn pause_if_failed(&self, done: Result<(), Problem>) -> RunOutcome {
-        if let Err(problem) = done {
+    /// Ends a step. If it has failed, reports the problem and waits before the step is tried again.
+    pub(super) async fn pause_if_failed(&self, result: Result<(), Problem>) -> RunOutcome {
+        if let Err(problem) = result {
             tracing::error!(reason = %problem.reason, "{}", problem.message);
             self.state().known.problem = Some(problem);
             tokio::time::sleep(RECORDS_RECHECK_PAUSE).await;
@@ -36,51 +36,53 @@ impl Agent {
         RunOutcome::Again
     }
 
-    /// Makes `site` active without the other site, which has been silent since `asked`.
+    /// Makes `site` active without the other site, which has been silent since `silent_since`.
     pub(super) async fn take_over(
         &self,
         config: &AgentConfig,
         site: &str,
         term: u64,
-        asked: Instant,
+        silent_since: Instant,
     ) -> Result<(), Problem> {
         let lost = config.other(site);
         let pair = access_to_both_sites(&config.with_active(lost), site)?;
         let own = self.reading(site);
         let other = self.reading(lost);
-        let Some(seen) = own.sight.records() else { return Ok(()) };
+        let Some(own_records) = own.sight.records() else { return Ok(()) };
         let mut reader = Reader::new(&pair.old, &pair.id);
-        while other.sight.is_lost() && asked.elapsed() < LOST_AFTER_SILENCE {
+        while other.sight.is_lost() && silent_since.elapsed() < LOST_AFTER_SILENCE {
             tokio::time::sleep(LOST_SITE_POLL_INTERVAL).await;
-            let read = tokio::time::timeout_at((asked + LOST_AFTER_SILENCE).into(), reader.read(None)).await;
+            let read =
+                tokio::time::timeout_at((silent_since + LOST_AFTER_SILENCE).into(), reader.read(None)).await;
             if read.is_ok_and(|reading| !reading.sight.is_lost()) {
                 return Ok(());
             }
         }
-        let copied = own.checkpoint.map_or(0, |stored| stored.position.revision());
-        let last = match (seen.is_active(), seen.unsent) {
-            (false, _) => Some(copied.max(seen.keys.site.peer_revision.unwrap_or(0))),
+        let copied_revision = own.checkpoint.map_or(0, |stored| stored.position.revision());
+        let last_served_revision = match (own_records.is_active(), own_records.unsent) {
+            (false, _) => Some(copied_revision.max(own_records.keys.site.peer_revision.unwrap_or(0))),
             // No client has seen a revision of a follower that was never promoted.
-            (true, Some(_)) if term == seen.term() + 2 && other.sight.records().is_none() => None,
+            (true, Some(_)) if term == own_records.term() + 2 && other.sight.records().is_none() => None,
             (true, _) => Some(own.revision.saturating_add(MARGIN)),
         };
         let above = if config.revisions == Revisions::Rising {
-            last.map(|last| last.max(other.revision).saturating_add(MARGIN))
+            last_served_revision.map(|last| last.max(other.revision).saturating_add(MARGIN))
         } else {
             None
         };
-        // No agent publishes a site while its opening has a revision, and its queues must be put in order first.
-        let has_queues = config.leases == LeasePolicy::Recreate && !seen.is_active();
-        let above = above.or(has_queues.then_some(0));
+        // The lock queues must be put in order before the site is published. No agent publishes it while `above` is set,
+        // even to 0.
+        let may_have_queues = config.leases == LeasePolicy::Recreate && !own_records.is_active();
+        let above = above.or(may_have_queues.then_some(0));
         self.begin_anew(lost, site);
         self.step("Promote");
-        loss::take_over(&pair.new, &pair.id, &seen.keys.site, Opening { term, above }).await?;
+        loss::take_over(&pair.new, &pair.id, &own_records.keys.site, Opening { term, above }).await?;
         let opened = self.open(config, site).await;
         let records = read_records(&pair.new, &pair.id).await;
-        let follower_records = if seen.is_active() { None } else { records };
+        let follower_records = if own_records.is_active() { None } else { records };
         let missing = match follower_records {
             Some(Records { is_exact: true, .. }) => {
-                format!("its writes after revision {copied} are missing at {site}")
+                format!("its writes after revision {copied_revision} are missing at {site}")
             }
             Some(_) => format!("a scan had not ended, so {site} has a mix of its old and new keys"),
             None => format!("writes that it took while it was active are missing at {site}"),
@@ -91,15 +93,16 @@ impl Agent {
         opened
     }
 
-    /// Lets writers into a site that has become active.
+    /// Completes the promotion of a site: raises its revision, lets its writers in, and starts the expiry of copied
+    /// leased keys.
     pub(super) async fn open(&self, config: &AgentConfig, site: &str) -> Result<(), Problem> {
         let old = config.with_active(config.other(site));
         let pair = access_to_both_sites(&old, site)?;
         raise_revision(&old, &pair, site).await?;
         // The other site may be back by now, and its agent may fence this one for a switch.
-        let is_overtaken =
+        let skips_admission =
             matches!(writers(config, site), Ok(Some(_))) && !loss::begin_opening(&pair.new, &pair.id).await?;
-        let kept_out = if is_overtaken { None } else { admit_writers(&old, &pair, site).await };
+        let kept_out = if skips_admission { None } else { admit_writers(&old, &pair, site).await };
         let_expire(&pair, site).await;
         self.state().known.problem = None;
         kept_out.map_or(Ok(()), Err)
@@ -128,6 +131,7 @@ impl Agent {
         .await?)
     }
 
+    /// Moves a follower to the term in which the active site has continued without it.
     pub(super) async fn rejoin(
         &self,
         config: &AgentConfig,
@@ -136,8 +140,10 @@ impl Agent {
         term: u64,
     ) -> Result<(), Problem> {
         let reading = self.reading(site);
-        let Some(seen) = reading.sight.records().filter(|seen| !seen.is_active()) else { return Ok(()) };
-        Ok(loss::move_follower_to_term(&site_access(config, site), id, &seen.keys.site, term).await?)
+        let Some(records) = reading.sight.records().filter(|records| !records.is_active()) else {
+            return Ok(());
+        };
+        Ok(loss::move_follower_to_term(&site_access(config, site), id, &records.keys.site, term).await?)
     }
 
     /// Waits for the agent that closed the fence, and then lets the writers in if no promotion can follow.
@@ -149,10 +155,11 @@ impl Agent {
         let no_root =
             || kept_out(site, "this file has no fence with root's credentials to restore their permissions");
         let root = writers(config, site)?.ok_or_else(no_root)?.root;
-        let follows =
+        // `Some(false)` if the follower was promoted already; `None` if it does not answer.
+        let is_cancelled =
             tokio::time::timeout(FOLLOWER_ANSWER_DEADLINE, take_back(&pair)).await.ok().and_then(Result::ok);
-        if follows == Some(false)
-            || !loss::begin_lifting(&root, &pair.id, fenced_at, follows.is_some()).await?
+        if is_cancelled == Some(false)
+            || !loss::begin_lifting(&root, &pair.id, fenced_at, is_cancelled.is_some()).await?
         {
             return Ok(());
         }

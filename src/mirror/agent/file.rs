@@ -60,10 +60,10 @@ pub async fn dry_run(config: &AgentConfig) -> Result<(RunRequest, Vec<String>), 
     for site in &config.sites {
         writers(config, &site.name)?;
     }
-    let plain = |endpoint| {
+    let unencrypted_note = |endpoint| {
         format!("{endpoint} is not encrypted, so the certificates of its site are not used; write https://")
     };
-    let mut notes: Vec<String> = unencrypted_endpoints(config).into_iter().map(plain).collect();
+    let mut notes: Vec<String> = unencrypted_endpoints(config).into_iter().map(unencrypted_note).collect();
     let id = &request.settings.id;
     let (source, target) = tokio::join!(read_records(&request.source, id), read_records(&request.target, id));
     match (source, target) {
@@ -251,8 +251,8 @@ impl TryFrom<VerifyFields> for VerifyEntry {
             })
         };
         let interval = interval.map(parsed).transpose()?;
-        let every = one_of(("verify.everySeconds", every_seconds), ("verify.interval", interval))?;
-        let verify = Verify { every_seconds: every.unwrap_or(DEFAULT_INTERVAL) };
+        let seconds = one_of(("verify.everySeconds", every_seconds), ("verify.interval", interval))?;
+        let verify = Verify { every_seconds: seconds.unwrap_or(DEFAULT_INTERVAL) };
         Ok(Self((mode != Some(VerifyMode::OnRequest)).then_some(verify)))
     }
 }
@@ -314,12 +314,12 @@ impl TryFrom<MappingFields> for MappingEntry {
     type Error = &'static str;
 
     fn try_from(fields: MappingFields) -> Result<Self, Self::Error> {
-        let is_alone = fields.len() == 1;
+        let is_only_field = fields.len() == 1;
         let mut prefixes = Prefixes::new();
         for (name, value) in fields {
             match value {
                 Shape::Word(prefix) => prefixes.extend([(name, prefix)]),
-                Shape::Map(nested) if name == "prefixes" && is_alone => prefixes = nested,
+                Shape::Map(nested) if name == "prefixes" && is_only_field => prefixes = nested,
                 Shape::Map(_) | Shape::List(_) => {
                     return Err(
                         "a mapping has one prefix for each site; write {prefixes: {SITE: PREFIX, SITE: PREFIX}}",

@@ -68,9 +68,8 @@ impl Sites {
         };
         let order = leases.order(&self.keyspace, false);
         if last.as_ref() != Some(&order) {
-            let recorded =
-                order::store_order(&connect_to_site(&self.follower).await?, &self.id, &order).await;
-            recorded.map_err(switch_error(&self.follower))?;
+            let stored = order::store_order(&connect_to_site(&self.follower).await?, &self.id, &order).await;
+            stored.map_err(switch_error(&self.follower))?;
         }
         Ok(Some(order))
     }
@@ -121,10 +120,10 @@ impl Handover {
             order::store_order(&follower, &sites.id, &order)
         );
         copied.and(recorded).map_err(&failed)?;
-        let (here, there) =
+        let (at_active, at_follower) =
             tokio::join!(leases.renew_contenders(&active), leases.renew_contenders(&follower));
-        here.map_err(switch_error(&sites.active))?;
-        Ok(there.map_err(&failed)?)
+        at_active.map_err(switch_error(&sites.active))?;
+        Ok(at_follower.map_err(&failed)?)
     }
 
     /// Whether a lock or an election has waiters.
@@ -184,17 +183,17 @@ impl Agent {
         let (LeasePolicy::Recreate, Ok(sites)) = (config.leases, sites) else {
             return std::future::pending().await;
         };
-        let mut last = None;
+        let mut last_order = None;
         let mut recorded_at = None::<Instant>;
         loop {
             tokio::time::sleep(SCAN_CHECK_INTERVAL).await;
             if !self.shared_report.read().view.as_ref().is_some_and(|view| view.exact) {
                 // Keys that a scan creates are newer than the recorded order, which therefore does not apply to them.
-                last = None;
+                last_order = None;
                 recorded_at = None;
             } else if recorded_at.is_none_or(|at| at.elapsed() >= RECORD_INTERVAL) {
-                let recorded = sites.record_order(last.take()).await;
-                last = recorded
+                let recorded = sites.record_order(last_order.take()).await;
+                last_order = recorded
                     .inspect_err(|error| tracing::info!("the order of locks was not recorded: {error}"))
                     .ok()
                     .flatten();

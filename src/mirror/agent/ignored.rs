@@ -53,7 +53,7 @@ pub fn describe_counts(counts: &BTreeMap<String, u64>) -> Vec<String> {
 /// Counts and logs as soon as `streaming` returns the settings of a mirror that streams, and then once a day.
 pub async fn count_daily(
     streaming: impl Fn() -> Option<RunRequest>,
-    keep: impl Fn(BTreeMap<String, u64>),
+    store_counts: impl Fn(BTreeMap<String, u64>),
 ) -> Infallible {
     loop {
         tokio::time::sleep(DUE_CHECK_INTERVAL).await;
@@ -63,7 +63,7 @@ pub async fn count_daily(
                 for line in describe_counts(&counts) {
                     tracing::info!("{line}");
                 }
-                keep(counts);
+                store_counts(counts);
                 PATTERN_COUNT_INTERVAL
             }
             Err(why) => {
@@ -93,6 +93,7 @@ pub async fn count_matching_keys(request: &RunRequest) -> Result<BTreeMap<String
     Ok(config.ignore.iter().cloned().zip(counts).collect())
 }
 
+/// Calls `visit` with the name of each key in the spans.
 async fn visit_names(client: &Client, spans: Vec<Span>, mut visit: impl FnMut(&[u8])) -> Result<(), Error> {
     let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
     for mut span in spans {
@@ -152,10 +153,10 @@ impl Agent {
                 continue;
             }
             let Ok(request) = run_request(&current, false) else { continue };
-            let known = last.take().map(|(_, counter)| counter);
+            let previous = last.take().map(|(_, counter)| counter);
             // A connection that has worked may only need a new token.
-            let retry = if known.is_some() { MIN_PAUSE } else { RETRY_INTERVAL };
-            let pause = match FollowerCounter::count(known, &request, revision).await {
+            let retry_pause = if previous.is_some() { MIN_PAUSE } else { RETRY_INTERVAL };
+            let pause = match FollowerCounter::count(previous, &request, revision).await {
                 Ok((counter, keys)) => {
                     for (site, reading) in config.sites.iter().zip(&mut self.state().known.readings) {
                         reading.mirrored_keys = (site.name == follower).then_some(keys);
@@ -166,7 +167,7 @@ impl Agent {
                 }
                 Err(why) => {
                     tracing::info!("the mirrored keys were not counted: {why}");
-                    retry
+                    retry_pause
                 }
             };
             tokio::time::sleep(pause).await;
@@ -184,20 +185,26 @@ struct FollowerCounter {
     ignored: Option<IgnoredAtFollower>,
 }
 
-/// The follower's own keys that a pattern matches. etcd cannot count by pattern, so all names are read, which costs far more.
+/// The keys at the follower that an `ignore` pattern matches. etcd cannot count by pattern, so all names are read, which
+/// costs far more.
 struct IgnoredAtFollower {
     keys: u64,
+    /// The follower's revision before the names were read.
     revision: i64,
     read_again_at: Instant,
 }
 
 impl FollowerCounter {
     /// Counts the mirrored keys. Returns the counter for the next time, and the number.
-    async fn count(known: Option<Self>, request: &RunRequest, revision: i64) -> Result<(Self, u64), String> {
+    async fn count(
+        previous: Option<Self>,
+        request: &RunRequest,
+        revision: i64,
+    ) -> Result<(Self, u64), String> {
         let config = &request.settings.config;
         let failed = |error| describe_error(&request.target, &error);
-        let mut counter = match known {
-            Some(known) => Self { revision, ..known },
+        let mut counter = match previous {
+            Some(previous) => Self { revision, ..previous },
             None => Self {
                 client: reach(&request.target).await.map_err(|error| error.to_string())?,
                 keyspace: config.keyspace().map_err(|error| error.to_string())?,
@@ -206,7 +213,7 @@ impl FollowerCounter {
             },
         };
         if !config.ignore.is_empty() && (counter.ignored.is_none() || counter.is_name_scan_due()) {
-            counter.ignored = Some(counter.read_names().await.map_err(failed)?);
+            counter.ignored = Some(counter.count_ignored().await.map_err(failed)?);
         }
         let keys = counter.count_ranges().await.map_err(failed)?.saturating_sub(counter.ignored_keys());
         Ok((counter, keys))
@@ -222,7 +229,7 @@ impl FollowerCounter {
         self.ignored.as_ref().is_some_and(is_due)
     }
 
-    async fn read_names(&self) -> Result<IgnoredAtFollower, Error> {
+    async fn count_ignored(&self) -> Result<IgnoredAtFollower, Error> {
         let begun = Instant::now();
         let mut keys = 0;
         let visit = |key: &[u8]| keys += u64::from(self.keyspace.of_target(key) == Fate::Ignored);

@@ -71,46 +71,62 @@ pub enum NextAction {
 /// Chooses the next action. `records` are in the order of the file's sites; `None` if a record is missing or cannot be read.
 /// `agreed` is the last term in which the records and the file named the same site.
 pub fn next_action(config: &AgentConfig, records: &[Option<SiteKeys>; 2], agreed: Option<u64>) -> NextAction {
-    let by = |active: &str| Box::new(config.with_active(active));
+    let config_with_active = |active: &str| Box::new(config.with_active(active));
     let ([first, second], [Some(here), Some(there)]) = (&config.sites, records) else {
         // Writers need not wait for a silent follower that cannot have become active.
-        let closed =
+        let is_fenced_but_not_promoted =
             |record: &SiteKeys| record.site.role == SiteRole::Active && record.fenced && record.unsent;
-        let opens = matches!(config.fence, Some(Fence::Roles { .. }));
-        return match only_answering_site(config, records).filter(|(.., record)| opens && closed(record)) {
-            Some((active, other, _)) => NextAction::TakeBack { old: by(active), to: other.clone() },
+        let can_lift_fence = matches!(config.fence, Some(Fence::Roles { .. }));
+        return match only_answering_site(config, records)
+            .filter(|(.., record)| can_lift_fence && is_fenced_but_not_promoted(record))
+        {
+            Some((active, other, _)) => {
+                NextAction::TakeBack { old: config_with_active(active), to: other.clone() }
+            }
             None => NextAction::Follow(Box::new(config.clone())),
         };
     };
     let Some([(active, from), (other, to)]) = active_and_follower(config, records) else {
         return match (here.site.role, there.site.role) {
             (SiteRole::Active, SiteRole::Active) if here.site.term < there.site.term => {
-                action_after_promotion(config, by(&first.name), &here.site, &second.name, &there.site)
+                action_after_promotion(
+                    config,
+                    config_with_active(&first.name),
+                    &here.site,
+                    &second.name,
+                    &there.site,
+                )
             }
             (SiteRole::Active, SiteRole::Active) if there.site.term < here.site.term => {
-                action_after_promotion(config, by(&second.name), &there.site, &first.name, &here.site)
+                action_after_promotion(
+                    config,
+                    config_with_active(&second.name),
+                    &there.site,
+                    &first.name,
+                    &here.site,
+                )
             }
             (SiteRole::Active | SiteRole::Follower, SiteRole::Active | SiteRole::Follower) => {
                 NextAction::Follow(Box::new(config.clone()))
             }
         };
     };
-    let wants = config.active == *other;
-    let asked = to.begun || agreed == Some(from.site.term);
+    let file_names_follower = config.active == *other;
+    let is_requested = to.begun || agreed == Some(from.site.term);
     // A user who has given up the active site has not stopped its writers.
-    let is_mistaken = config.fence == Some(Fence::Manual)
+    let confirmation_is_void = config.fence == Some(Fence::Manual)
         && config.gives_up.as_ref().is_some_and(|gives_up| gives_up.term >= from.site.term);
-    if wants && asked && has_fence(config, from.site.term) && !is_mistaken {
-        return NextAction::Switch { old: by(active), to: other.clone() };
+    if file_names_follower && is_requested && has_fence(config, from.site.term) && !confirmation_is_void {
+        return NextAction::Switch { old: config_with_active(active), to: other.clone() };
     }
     // This also covers a switch whose confirmation of stopped writers no longer applies.
     if from.fenced || to.begun {
-        return NextAction::TakeBack { old: by(active), to: other.clone() };
+        return NextAction::TakeBack { old: config_with_active(active), to: other.clone() };
     }
-    match (wants, asked) {
-        (true, true) => NextAction::NoFence(by(active)),
-        (true, false) => NextAction::NotAsked(by(active)),
-        (false, _) => NextAction::Follow(by(active)),
+    match (file_names_follower, is_requested) {
+        (true, true) => NextAction::NoFence(config_with_active(active)),
+        (true, false) => NextAction::NotAsked(config_with_active(active)),
+        (false, _) => NextAction::Follow(config_with_active(active)),
     }
 }
 
@@ -161,21 +177,21 @@ pub fn agreed_term(config: &AgentConfig, records: &[Option<SiteKeys>; 2]) -> Opt
 fn action_after_promotion(
     config: &AgentConfig,
     old: Box<AgentConfig>,
-    before: &SiteRecord,
+    old_record: &SiteRecord,
     to: &str,
-    now: &SiteRecord,
+    new_record: &SiteRecord,
 ) -> NextAction {
-    if now.handled_active == to && before.term + 1 == now.term {
-        return NextAction::Reverse { old, to: to.to_owned(), term: now.term };
+    if new_record.handled_active == to && old_record.term + 1 == new_record.term {
+        return NextAction::Reverse { old, to: to.to_owned(), term: new_record.term };
     }
     // A site that was given up returns without a fence, too: the approval covers what its writers have written. In a pair the
     // other agent already sends users here, whatever this file says.
-    let is_fenced =
-        config.gives_up.is_some() || [before.term, now.term].into_iter().any(|term| has_fence(config, term));
+    let has_or_needs_no_fence = config.gives_up.is_some()
+        || [old_record.term, new_record.term].into_iter().any(|term| has_fence(config, term));
     // After a restore of the follower, or a realignment that was interrupted, the file need not have a fence.
-    let is_by_an_agent = now.handled_active == to || now.handled_active.is_empty();
-    if config.site.is_some() || (config.active == to && (is_fenced || is_by_an_agent)) {
-        return NextAction::Return { old, to: to.to_owned(), term: now.term };
+    let was_promoted_by_agent = new_record.handled_active == to || new_record.handled_active.is_empty();
+    if config.site.is_some() || (config.active == to && (has_or_needs_no_fence || was_promoted_by_agent)) {
+        return NextAction::Return { old, to: to.to_owned(), term: new_record.term };
     }
     NextAction::Follow(Box::new(config.clone()))
 }
@@ -201,7 +217,7 @@ pub(crate) fn silent_site_problem(
     promoted.then(|| unfinished_switchover_problem(active, other, "it does not answer"))
 }
 
-/// Writers of the active site are still fenced.
+/// The problem that writers of the active site are still fenced.
 pub(super) fn kept_out(active: &str, why: &str) -> Problem {
     let message = format!(
         "Writers of {active} are still kept out: {why}. The agent keeps retrying. Solve the problem; or grant by hand \
@@ -210,7 +226,7 @@ pub(super) fn kept_out(active: &str, why: &str) -> Problem {
     Problem { reason: ProblemReason::WritersKeptOut, message }
 }
 
-/// The new site is active, but the old one does not follow it yet.
+/// The problem that the new site is active, but the old one does not follow it yet.
 pub(super) fn unfinished_switchover_problem(active: &str, old: &str, why: &str) -> Problem {
     let message = format!(
         "{active} is active, and {old} does not follow it yet: {why}. Until then new writes exist only at {active}. \

@@ -23,7 +23,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the other agent may take to start, to get the same edit, or to finish a switch.
 const OTHER_AGENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// From this lag on, the checkpoint is expected to move.
+/// If the lag is at least this long, a checkpoint that does not move is a problem.
 const MIN_LAG_FOR_PROGRESS: Duration = Duration::from_secs(5);
 
 /// A problem that the observer has found, by how soon it is reported.
@@ -34,29 +34,34 @@ enum Finding {
     /// The problem occurs briefly in every switchover, and is reported only if it lasts.
     Switching(Problem),
     /// The other agent may just be late, so the problem is reported only if it lasts.
-    Early(Problem),
+    OtherAgentLate(Problem),
 }
 
 /// What an observer keeps from one report to the next.
 struct ObserverState {
-    begun: Instant,
+    started_at: Instant,
     lag: Lag,
     /// Time of the last reading of the source that `lag` has.
-    sampled: Option<Instant>,
+    sampled_at: Option<Instant>,
     /// The current problem, and when it was first seen.
-    found: Option<(Problem, Instant)>,
-    /// The keys that this declaration copies.
-    own: Option<Config>,
+    current_problem: Option<(Problem, Instant)>,
+    /// The mappings, patterns and lease policy of this agent's file.
+    declared_keys: Option<Config>,
 }
 
 impl Agent {
     /// Keeps the report current until the future is dropped.
     pub(super) async fn observe(&self, config: &AgentConfig) -> Infallible {
-        let own = run_request(config, false).ok().map(|request| request.settings.config);
-        let mut earlier =
-            ObserverState { begun: Instant::now(), lag: Lag::default(), sampled: None, found: None, own };
+        let declared_keys = run_request(config, false).ok().map(|request| request.settings.config);
+        let mut memory = ObserverState {
+            started_at: Instant::now(),
+            lag: Lag::default(),
+            sampled_at: None,
+            current_problem: None,
+            declared_keys,
+        };
         loop {
-            self.observe_once(config, &mut earlier);
+            self.observe_once(config, &mut memory);
             tokio::time::sleep(REPORT_INTERVAL).await;
         }
     }
@@ -64,7 +69,7 @@ impl Agent {
     fn observe_once(
         &self,
         config: &AgentConfig,
-        ObserverState { begun, lag, sampled, found, own }: &mut ObserverState,
+        ObserverState { started_at, lag, sampled_at, current_problem, declared_keys }: &mut ObserverState,
     ) {
         let mut state = self.state();
         state.agree(config);
@@ -73,17 +78,17 @@ impl Agent {
         let active = situation.latest().map_or_else(|| config.active.clone(), |latest| latest.site);
         let source = known.reading(config, &active);
         let target = known.reading(config, config.other(&active));
-        if source.trouble.is_none() && source.at > *sampled {
-            *sampled = source.at;
+        if source.trouble.is_none() && source.at > *sampled_at {
+            *sampled_at = source.at;
             lag.add_sample(
-                source.at.map_or(Duration::ZERO, |at| at.saturating_duration_since(*begun)),
+                source.at.map_or(Duration::ZERO, |at| at.saturating_duration_since(*started_at)),
                 source.revision,
             );
         }
         let view = view_of_other_agent(source, target);
         let reached = if view.exact { view.revision } else { 0 };
         lag.reached(reached);
-        let lag_seconds = lag.seconds(begun.elapsed(), reached);
+        let lag_seconds = lag.seconds(started_at.elapsed(), reached);
         *self.shared_report.read() = Report {
             lag: lag.age(begun.elapsed(), reached),
             lag_seconds,
@@ -93,38 +98,40 @@ impl Agent {
             ..Report::default()
         };
         let follows = target.sight.records().is_some_and(|follower| !follower.is_active());
-        let is_left =
+        let is_lagging =
             follows && source.trouble.is_none() && lag_seconds >= MIN_LAG_FOR_PROGRESS.as_secs_f64();
-        let idle = || {
-            if is_left && let Some(stored) = &target.checkpoint {
-                Some(Finding::Early(not_copying_problem(config, &active, stored)))
+        let not_copying = || {
+            if is_lagging && let Some(stored) = &target.checkpoint {
+                Some(Finding::OtherAgentLate(not_copying_problem(config, &active, stored)))
             } else {
                 None
             }
         };
         let finding = if known.is_read() {
-            find_problem(&situation, &active, target, own.as_ref()).or_else(idle)
+            find_problem(&situation, &active, target, declared_keys.as_ref()).or_else(not_copying)
         } else {
             None
         };
-        let has_stopped = situation.realignment_term().is_some() && known.is_read();
-        let (problem, is_certain, switches) = match finding {
+        let needs_realignment = situation.realignment_term().is_some() && known.is_read();
+        let (problem, is_certain, is_switching) = match finding {
             Some(Finding::Certain(problem)) => (Some(problem), true, false),
             Some(Finding::Switching(problem)) => (Some(problem), false, true),
-            Some(Finding::Early(problem)) => (Some(problem), false, false),
+            Some(Finding::OtherAgentLate(problem)) => (Some(problem), false, false),
             None => (None, false, false),
         };
-        found.take_if(|(earlier, _)| Some(&*earlier) != problem.as_ref());
-        let since = problem.as_ref().map(|problem| found.get_or_insert((problem.clone(), Instant::now())).1);
+        current_problem.take_if(|(earlier, _)| Some(&*earlier) != problem.as_ref());
+        let since = problem
+            .as_ref()
+            .map(|problem| current_problem.get_or_insert((problem.clone(), Instant::now())).1);
         let is_due = is_certain || since.is_some_and(|since| since.elapsed() >= OTHER_AGENT_TIMEOUT);
         // The follower's checkpoint would otherwise be reported as that of a mirror that streams.
-        if has_stopped {
+        if needs_realignment {
             known.problem.clone_from(&problem);
         } else {
             known.problem.take_if(|problem| problem.reason == ProblemReason::PairIncomplete);
         }
         known.notice = if is_due { problem } else { None };
-        known.observes = Some(if switches && !is_due { Observation::Switch } else { Observation::Copy });
+        known.observes = Some(if is_switching && !is_due { Observation::Switch } else { Observation::Copy });
         // Requests are for the agent that copies. This agent must not repeat them when it takes over the copying.
         known.done = config.requests.clone();
         known.plan = None;
@@ -161,7 +168,7 @@ fn find_problem(
     situation: &Situation,
     active: &str,
     follower: &Reading,
-    copies: Option<&Config>,
+    declared_keys: Option<&Config>,
 ) -> Option<Finding> {
     let config = situation.config;
     let site = config.site.as_deref()?;
@@ -169,7 +176,7 @@ fn find_problem(
     let problem = |reason, message| Problem { reason, message };
     let incomplete = |what: String| problem(ProblemReason::PairIncomplete, what);
     match (situation.sight(site), situation.sight(other)) {
-        _ if situation.is_given_up(site) => return Some(Finding::Certain(given_up(config, site))),
+        _ if situation.is_given_up(site) => return Some(Finding::Certain(given_up_problem(config, site))),
         (Sight::Recorded(_), Sight::Recorded(_)) if situation.realignment_term().is_some() => {
             return Some(Finding::Certain(incomplete(format!(
                 "The records of {site} and {other} do not fit, as after a restore. Nothing is copied. Set the same active in \
@@ -184,14 +191,18 @@ fn find_problem(
             ))));
         }
         (Sight::Recorded(own), there) if active != site => {
-            let is_planned = there.records().is_some_and(|there| there.keys.site.handled_active == other);
+            let is_switchover = there.records().is_some_and(|there| there.keys.site.handled_active == other);
             let message = format!(
                 "{other} is active in a later term, and {site} does not follow it yet. {} The mirror at {other} lists the \
                  changes that only {site} has: read its status, and approve there.",
                 describe_writers(own, site)
             );
             let returned = problem(ProblemReason::SiteReturned, message);
-            return Some(if is_planned { Finding::Switching(returned) } else { Finding::Certain(returned) });
+            return Some(if is_switchover {
+                Finding::Switching(returned)
+            } else {
+                Finding::Certain(returned)
+            });
         }
         (Sight::Empty, Sight::Recorded(_)) => {
             return Some(Finding::Certain(incomplete(format!(
@@ -200,7 +211,7 @@ fn find_problem(
             ))));
         }
         (Sight::Empty | Sight::Recorded(_), Sight::Empty) => {
-            return Some(Finding::Early(incomplete(format!(
+            return Some(Finding::OtherAgentLate(incomplete(format!(
                 "Nothing has been copied to {other} yet, which is the job of the agent there. Declare this mirror at {other}, \
                  with the same id and active: {site}; if it is declared, read its status."
             ))));
@@ -228,16 +239,17 @@ fn find_problem(
         let reason = if is_begun { ProblemReason::SwitchUnfinished } else { ProblemReason::ActiveMismatch };
         return Some(Finding::Switching(problem(reason, message)));
     }
-    let copies = copies?;
-    follower.checkpoint.as_ref().filter(|stored| stored.config != *copies && follower.sight.records().is_some()).map(|_| {
-        Finding::Early(incomplete(format!(
+    let declared_keys = declared_keys?;
+    follower.checkpoint.as_ref().filter(|stored| stored.config != *declared_keys && follower.sight.records().is_some()).map(|_| {
+        Finding::OtherAgentLate(incomplete(format!(
             "The declaration at {other} copies other keys than this one would after a switch. Use the same mappings, ignore, \
              ignoreSite and leases in both."
         )))
     })
 }
 
-/// The message changes with every checkpoint, so the problem is reported only if the checkpoint does not move.
+/// The message changes with every checkpoint, which restarts the wait for [`OTHER_AGENT_TIMEOUT`]. So the problem is
+/// reported only if the checkpoint does not move.
 fn not_copying_problem(config: &AgentConfig, active: &str, checkpoint: &Checkpoint) -> Problem {
     let follower = config.other(active);
     let message = format!(
@@ -248,7 +260,7 @@ fn not_copying_problem(config: &AgentConfig, active: &str, checkpoint: &Checkpoi
     Problem { reason: ProblemReason::PairIncomplete, message }
 }
 
-fn given_up(config: &AgentConfig, site: &str) -> Problem {
+fn given_up_problem(config: &AgentConfig, site: &str) -> Problem {
     let other = config.other(site);
     let message = format!(
         "{site} is given up, and {other} does not answer, which may be active by now. Applications here are sent to no \

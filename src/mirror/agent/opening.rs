@@ -20,7 +20,7 @@ pub(super) async fn raise_revision(
     pair: &BothSides,
     site: &str,
 ) -> Result<(), Problem> {
-    let waits = |until: &str, error: SwitchError| Problem {
+    let unpublished_problem = |until: &str, error: SwitchError| Problem {
         reason: ProblemReason::WritersKeptOut,
         message: format!(
             "{site} is promoted, but applications are not sent there until {until}: {error}. The agent keeps retrying."
@@ -28,13 +28,13 @@ pub(super) async fn raise_revision(
     };
     if config.leases == LeasePolicy::Recreate {
         let ordered = order_queues_if_unpublished(&strongest_access(config, site), pair).await;
-        ordered.map_err(|error| waits("the waiters of its locks are in order", error))?;
+        ordered.map_err(|error| unpublished_problem("the waiters of its locks are in order", error))?;
     }
     let rises = config.revisions == Revisions::Rising;
     let access = if rises { strongest_access(config, site) } else { pair.new.clone() };
     revisions::raise(&access, site, &pair.id, rises)
         .await
-        .map_err(|error| waits("its revision is raised", error))
+        .map_err(|error| unpublished_problem("its revision is raised", error))
 }
 
 /// Restores the order of the lock queues, but only before the site is published: clients that wait for a lock would be confused if
@@ -54,10 +54,10 @@ async fn order_queues_if_unpublished(site: &Access, pair: &BothSides) -> Result<
 /// Gives the writers of a site the permissions back that a fence took from them.
 pub(super) async fn let_in(config: &AgentConfig, pair: &BothSides, site: &str) -> Result<(), Problem> {
     let access = if site == config.active { &pair.old } else { &pair.new };
-    let fenced =
+    let is_fenced_and_active =
         read_records(access, &pair.id).await.map(|records| records.keys.fenced && records.is_active());
     // The other agent may have made it a follower meanwhile, whose fence stays.
-    if fenced == Some(false) {
+    if is_fenced_and_active == Some(false) {
         return Ok(());
     }
     match writers(config, site)? {
@@ -68,7 +68,7 @@ pub(super) async fn let_in(config: &AgentConfig, pair: &BothSides, site: &str) -
             Ok(())
         }
         // If a fence has removed permissions there, the records will show it once they can be read again.
-        None if fenced.is_none() => Ok(()),
+        None if is_fenced_and_active.is_none() => Ok(()),
         None => {
             let message = format!(
                 "a switch removed permissions of the writers of {site}, but the file no longer has root's credentials \

@@ -19,6 +19,7 @@ impl Agent {
         }
     }
 
+    /// Records the start of a switch, in the place of any earlier one.
     pub(super) fn begin_anew(&self, from: &str, to: &str) {
         let mut state = self.state();
         state.known.switching = true;
@@ -35,10 +36,11 @@ impl Agent {
         let now = Timestamp::now();
         switch.end_step(now);
         switch.steps.push(SwitchStep { name: name.to_owned(), started_at: now, finished_at: None });
-        let old = switch.steps.len().saturating_sub(MAX_KEPT_STEPS);
-        switch.steps.drain(..old);
+        let surplus = switch.steps.len().saturating_sub(MAX_KEPT_STEPS);
+        switch.steps.drain(..surplus);
     }
 
+    /// Records that the switch is done. `lost` describes the writes that it has lost, if any.
     pub(super) fn finish(&self, lost: Option<String>) {
         let mut state = self.state();
         state.known.switching = false;

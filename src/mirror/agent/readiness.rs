@@ -56,12 +56,12 @@ impl Alarm {
 impl Agent {
     /// Checks whether a switch would be refused, whenever both sites answer.
     pub(super) async fn check_readiness(&self, config: &AgentConfig) -> Infallible {
-        let mut last: Option<(u64, Instant)> = None;
+        let mut last_check: Option<(u64, Instant)> = None;
         loop {
             tokio::time::sleep(GAP_CHECK_INTERVAL).await;
             if self.state().known.situation(config).realignment_term().is_some() {
                 self.state().known.readiness = None;
-                last = None;
+                last_check = None;
             }
             let direction = self.state().known.direction(config);
             let Some(ActiveSite { site: active, term }) = direction else { continue };
@@ -70,13 +70,13 @@ impl Agent {
             }
             let is_ready = self.state().known.readiness.as_ref().is_some_and(|last| last.obstacle.is_none());
             let pause = if is_ready { READY_CHECK_INTERVAL } else { NOT_READY_CHECK_INTERVAL };
-            if last.is_some_and(|(checked, at)| checked == term && at.elapsed() < pause) {
+            if last_check.is_some_and(|(checked_term, at)| checked_term == term && at.elapsed() < pause) {
                 continue;
             }
             let old = config.with_active(&active);
             let (checked, warnings) = tokio::join!(self.find_obstacle(&old), lease_warnings(&old));
             self.state().known.readiness = Some(Readiness { obstacle: checked.err(), warnings });
-            last = Some((term, Instant::now()));
+            last_check = Some((term, Instant::now()));
         }
     }
 
@@ -90,15 +90,17 @@ impl Agent {
                 message: format!("a switch back would be refused: {message}"),
             })
         };
-        let (there, back) = tokio::join!(list_writable(old, from), back);
-        let there = there?;
+        let (writable_at_active, back) = tokio::join!(list_writable(old, from), back);
+        let writable_at_active = writable_at_active?;
         self.check_sites(old, to).await?;
         let keyspace = access_to_both_sites(old, to)?
             .back
             .reversed()
             .keyspace()
             .map_err(|error| refusal_problem(error.to_string()))?;
-        let Some((role, span)) = find_without_writer(&there, &back?, &keyspace) else { return Ok(()) };
+        let Some((role, span)) = find_without_writer(&writable_at_active, &back?, &keyspace) else {
+            return Ok(());
+        };
         Err(Problem {
             reason: ProblemReason::FenceRefused,
             message: format!(
@@ -118,14 +120,14 @@ impl Agent {
     /// Checks both sites' alarms, and that the revision can rise.
     async fn check_sites(&self, old: &AgentConfig, to: &str) -> Result<(), Problem> {
         let from = &old.active;
-        let (own_alarm, other_alarm) = tokio::join!(read_alarm(old, from), read_alarm(old, to));
-        if let Some(alarm) = other_alarm {
+        let (active_alarm, follower_alarm) = tokio::join!(read_alarm(old, from), read_alarm(old, to));
+        if let Some(alarm) = follower_alarm {
             return Err(refusal_problem(format!(
                 "{to} takes no writes, because it has {}",
                 alarm.with_remedy()
             )));
         }
-        if let Some(alarm) = own_alarm
+        if let Some(alarm) = active_alarm
             && old.fences_roles()
         {
             return Err(refusal_problem(format!(
@@ -152,13 +154,13 @@ impl Agent {
         self.state().known.revision_gap(config)
     }
 
-    /// Keeps the follower's revision ahead while the mirror copies. During a switchover (`switches`), it does not wait for the
+    /// Keeps the follower's revision ahead while the mirror copies. During a switchover (`is_switching`), it does not wait for the
     /// follower's former readers to leave.
     pub(super) async fn keep_revision_ahead(
         &self,
         config: &AgentConfig,
         id: &MirrorId,
-        switches: bool,
+        is_switching: bool,
     ) -> Infallible {
         if config.revisions != Revisions::Rising {
             return std::future::pending().await;
@@ -166,18 +168,18 @@ impl Agent {
         let follower = config.other(&config.active);
         let access = site_access(config, follower);
         let mut connection = None;
-        let mut padded = 0;
+        let mut raised_to = 0;
         loop {
             tokio::time::sleep(GAP_CHECK_INTERVAL).await;
             let has_readers =
                 |(term, since): (u64, Instant)| term > FIRST_TERM && since.elapsed() < FORMER_READERS_GRACE;
-            let waits = !switches && self.state().term_seen.is_none_or(has_readers);
+            let waits_for_readers = !is_switching && self.state().term_seen.is_none_or(has_readers);
             let source = self.reading(&config.active);
             let own = self.reading(follower);
-            let head = own.revision.max(padded);
+            let head = own.revision.max(raised_to);
             let goal = source.revision.saturating_add(MARGIN);
-            let follows = own.sight.records().is_some_and(|own| !own.is_active() && own.is_exact);
-            if waits || !follows || !(1..=LARGEST_GAP).contains(&(goal - head)) {
+            let is_exact_follower = own.sight.records().is_some_and(|own| !own.is_active() && own.is_exact);
+            if waits_for_readers || !is_exact_follower || !(1..=LARGEST_GAP).contains(&(goal - head)) {
                 continue;
             }
             let Some(client) =
@@ -187,7 +189,7 @@ impl Agent {
             };
             match revisions::raise_revision(&client, id, head, goal).await {
                 Ok(head) => {
-                    padded = head;
+                    raised_to = head;
                     connection = Some(client);
                 }
                 Err(error) => tracing::debug!("the revision of {follower} was not raised: {error}"),

@@ -55,7 +55,7 @@ impl Agent {
                 tokio::time::sleep(EMPTY_CHECK_INTERVAL).await;
             }
         };
-        let reported = async {
+        let report_as_lost = async {
             if config.site.is_none() {
                 return Box::pin(self.act(config)).await;
             }
@@ -64,7 +64,7 @@ impl Agent {
         };
         tokio::select! {
             () = restored => RunOutcome::Again,
-            outcome = reported => outcome,
+            outcome = report_as_lost => outcome,
         }
     }
 
@@ -78,10 +78,10 @@ impl Agent {
         let pair = access_to_both_sites(old, site)?;
         let other = &old.active;
         let own = self.reading(site);
-        let others = self.reading(other);
+        let other_reading = self.reading(other);
         let own_records = own.sight.records();
-        let other_records = others.sight.records();
-        let above = others.revision.saturating_add(revisions::MARGIN);
+        let other_records = other_reading.sight.records();
+        let above = other_reading.revision.saturating_add(revisions::MARGIN);
         let rises = old.revisions == Revisions::Rising;
         if rises && let Some(why) = revisions::too_large(site, own.revision, above) {
             return Err(refusal_problem(format!(
@@ -90,15 +90,15 @@ impl Agent {
         }
         let mut is_fenced = false;
         // The plan is checked again behind the fence, because a write may have come before it.
-        let found = loop {
-            let (found, counts) = plan_for_approval(&pair, other, term, Baseline::None).await?;
-            if !self.check_approval(old, &found, counts) {
+        let lost = loop {
+            let (lost, counts) = plan_for_approval(&pair, other, term, Baseline::None).await?;
+            if !self.check_approval(old, &lost, counts) {
                 let gives_up = self.state().known.situation(old).failover(other);
-                let problem = mismatch_problem(old, own_records, other_records, &found, gives_up.as_ref());
-                return Ok(Some(Unapproved { problem, revision: found.revision }));
+                let problem = mismatch_problem(old, own_records, other_records, &lost, gives_up.as_ref());
+                return Ok(Some(Unapproved { problem, revision: lost.revision }));
             }
             if is_fenced {
-                break found;
+                break lost;
             }
             self.begin_anew(other, site);
             self.step("Fence");
@@ -121,7 +121,7 @@ impl Agent {
         keep_writers_out(old, &pair.id, other).await?;
         let request = run_request(old, false)?;
         let writers = writers(old, other)?;
-        if late_writes(&pair, &request, writers.as_ref(), found.revision, other).await.is_some() {
+        if late_writes(&pair, &request, writers.as_ref(), lost.revision, other).await.is_some() {
             return Err(refusal_problem(format!(
                 "Clients may have written to {other} since the plan was made, so it is not carried out. Stop them, and \
                  approve the next plan."
@@ -131,9 +131,9 @@ impl Agent {
         self.step(SwitchStep::REVERSE);
         // The result does not matter here: the records say what is left to do.
         drop(admit_writers(old, &pair, site).await);
-        let begins = Scan { approved: true, ..Scan::new(0) };
-        make_old_site_follow(old, &pair, other_records.map(Records::term), term, begins).await?;
-        self.finish(Some(describe_loss(&found, site)));
+        let approved_scan = Scan { approved: true, ..Scan::new(0) };
+        make_old_site_follow(old, &pair, other_records.map(Records::term), term, approved_scan).await?;
+        self.finish(Some(describe_loss(&lost, site)));
         Ok(None)
     }
 }
@@ -142,7 +142,7 @@ impl Agent {
 fn mismatch_problem(
     old: &AgentConfig,
     own: Option<&Records>,
-    others: Option<&Records>,
+    other_records: Option<&Records>,
     lost: &Lost,
     gives_up: Option<&GivesUp>,
 ) -> Problem {
@@ -163,7 +163,7 @@ fn mismatch_problem(
          becomes the source, {}. To keep the data of {other} instead, set active: {other}{and_give_up}. \
          To let {site} overwrite it: {}.",
         role(own),
-        role(others),
+        role(other_records),
         describe_loss(lost, site),
         describe_approval(old)
     );

@@ -43,11 +43,12 @@ pub enum Observation {
 pub struct AgentFacts {
     /// When the agent was started.
     pub started_at: Option<Timestamp>,
-    /// Why the file cannot be used.
+    /// What keeps the agent from copying: a file that cannot be used, a step that has failed, or a plan that waits.
     pub problem: Option<Problem>,
-    /// Why a part of the file is not applied while the mirror copies.
+    /// A problem that does not stop copying, such as a part of the file that is not applied; or one that an observer has
+    /// found.
     pub notice: Option<Problem>,
-    /// The source according to etcd's records, if the file names another site.
+    /// The source according to etcd's records; `None` while the file's `active` applies.
     pub recorded: Option<String>,
     /// The last comparison of both sides.
     pub verification: Option<Verification>,
@@ -136,13 +137,13 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
     let failover = if is_read { situation.offered_failover() } else { None };
     let config = &known.carried_out(config);
     let problem = known.problem.clone().or_else(|| blocking_problem(config, report, now));
-    let urgent =
+    let urgent_notice =
         known.notice.clone().filter(|notice| known.observes.is_some() && notice.reason.keeps_writers_out());
     let switching = known.switching || known.observes == Some(Observation::Switch);
-    let stands = problem.is_some() || urgent.is_some();
+    let is_blocked = problem.is_some() || urgent_notice.is_some();
     let refusal = || if is_read && !known.switching { why_failover_is_refused(&situation) } else { None };
-    let first = known.problem.clone().or_else(refusal).or(urgent);
-    let counted = known.readings.iter().find_map(|reading| reading.mirrored_keys);
+    let overriding_problem = known.problem.clone().or_else(refusal).or(urgent_notice);
+    let counted_keys = known.readings.iter().find_map(|reading| reading.mirrored_keys);
     let mut status = AgentStatus {
         fingerprint: config.fingerprint.clone(),
         started_at: known.started_at,
@@ -150,10 +151,10 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
         phase: agent_phase(
             config,
             report,
-            switching && known.problem.is_none() && (known.switching || !stands),
-            stands,
+            switching && known.problem.is_none() && (known.switching || !is_blocked),
+            is_blocked,
         ),
-        problem: first
+        problem: overriding_problem
             .or(problem)
             .or_else(|| known.notice.clone())
             .or_else(|| foreign_writes_problem(config, report)),
@@ -172,7 +173,7 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
         revision_gap,
         ignored: known.ignored.clone(),
         file_error: known.file_error.clone(),
-        keys: counted.or(known.verification.as_ref().map(|verification| verification.keys)),
+        keys: counted_keys.or(known.verification.as_ref().map(|verification| verification.keys)),
         ..AgentStatus::default()
     };
     if let Some(view) = &report.view {
@@ -214,24 +215,24 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
 fn why_failover_is_refused(situation: &Situation) -> Option<Problem> {
     let lost = &situation.config.gives_up.as_ref()?.site;
     let remaining = situation.other(lost);
-    let next = situation.failover(remaining);
+    let new_gives_up = situation.failover(remaining);
     let Some(verdict) = situation.verdict() else {
-        let next = situation
+        let new_gives_up = situation
             .offered_failover()
-            .filter(|next| next.site == *lost && situation.sight(lost).is_lost())?;
+            .filter(|new_gives_up| new_gives_up.site == *lost && situation.sight(lost).is_lost())?;
         let message = format!(
-            "This givesUp has no effect, because its term is over. To give up {lost} now, write {next}."
+            "This givesUp has no effect, because its term is over. To give up {lost} now, write {new_gives_up}."
         );
         return Some(Problem { reason: ProblemReason::FailoverRefused, message });
     };
-    let message = match (verdict, next) {
+    let message = match (verdict, new_gives_up) {
         (Verdict::Accepted(_) | Verdict::Refused, _) => return None,
-        (Verdict::UnfinishedScan, next) => format!(
+        (Verdict::UnfinishedScan, new_gives_up) => format!(
             "{lost} is not given up yet, because a scan has not ended: {remaining} has a mix of old and new keys. To accept \
              that, write {}.",
-            next?
+            new_gives_up?
         ),
-        (Verdict::Recorded, Some(next)) => format!(
+        (Verdict::Recorded, Some(new_gives_up)) => format!(
             "This givesUp was refused, because {lost} answered then or the term was another one, and a refusal is final. To \
              give up {lost} now, write {next}."
         ),
@@ -243,14 +244,14 @@ fn why_failover_is_refused(situation: &Situation) -> Option<Problem> {
     Some(Problem { reason: ProblemReason::FailoverRefused, message })
 }
 
-fn agent_phase(config: &AgentConfig, report: &Report, switching: bool, problem: bool) -> AgentPhase {
+fn agent_phase(config: &AgentConfig, report: &Report, switching: bool, is_blocked: bool) -> AgentPhase {
     if config.state == RunState::Paused {
         return AgentPhase::Paused;
     }
     if switching {
         return AgentPhase::Switching;
     }
-    if problem {
+    if is_blocked {
         return AgentPhase::Stopped;
     }
     match report.view.as_ref().map_or(Phase::Starting, |view| view.phase) {
@@ -262,10 +263,10 @@ fn agent_phase(config: &AgentConfig, report: &Report, switching: bool, problem: 
 }
 
 fn fill_numbers(status: &mut AgentStatus, config: &AgentConfig, report: &Report, view: &View) {
-    let some = |revision: i64| (revision > 0).then_some(revision);
-    status.checkpoint_revision = some(view.revision);
-    status.source_revision = some(view.head);
-    status.lag_revisions = some(view.revision).map(|revision| (view.head - revision).max(0));
+    let if_positive = |revision: i64| (revision > 0).then_some(revision);
+    status.checkpoint_revision = if_positive(view.revision);
+    status.source_revision = if_positive(view.head);
+    status.lag_revisions = if_positive(view.revision).map(|revision| (view.head - revision).max(0));
     status.lag_seconds = Some(report.lag_seconds);
     status.history_margin = report.history_margin();
     let Counts { equal, missing, differing, .. } = view.counts;
@@ -293,15 +294,18 @@ fn observed_sites(config: &AgentConfig, report: &Report, known: &AgentFacts) -> 
     if config.state == RunState::Paused {
         return Vec::new();
     }
-    let (here, there) = report.view.as_ref().map_or((None, None), |view| view.clusters);
+    let (source_cluster, target_cluster) = report.view.as_ref().map_or((None, None), |view| view.clusters);
     let refusal = report.target_refusal.as_ref();
     // A write without any answer is not a refusal.
-    let silent =
+    let target_trouble =
         report.target_problem.as_ref().or(refusal.filter(|trouble| denied_reason(trouble.denial).is_none()));
     let site = |name: &String| {
         let is_source = *name == config.active;
-        let (cluster, trouble) =
-            if is_source { (here, report.source_problem.as_ref()) } else { (there, silent) };
+        let (cluster, trouble) = if is_source {
+            (source_cluster, report.source_problem.as_ref())
+        } else {
+            (target_cluster, target_trouble)
+        };
         // An engine that has stopped no longer asks, and it does not ask the source before the target has answered.
         let reading = known.reading(config, name);
         let of_engine = if report.stopped.is_none() { trouble } else { None };
@@ -326,7 +330,7 @@ fn blocking_problem(config: &AgentConfig, report: &Report, now: Instant) -> Opti
     if let Some(stop) = &report.stopped {
         return Some(Problem { reason: reason(stop), message: stop_message(config, stop) });
     }
-    let lasting = |trouble: &Option<Trouble>, unreachable| {
+    let lasting_problem = |trouble: &Option<Trouble>, unreachable| {
         let trouble =
             trouble.as_ref().filter(|trouble| now.duration_since(trouble.since) >= SILENCE_BEFORE_REPORT)?;
         Some(Problem {
@@ -334,16 +338,16 @@ fn blocking_problem(config: &AgentConfig, report: &Report, now: Instant) -> Opti
             message: trouble.text.clone(),
         })
     };
-    lasting(&report.source_problem, ProblemReason::SourceUnreachable)
-        .or_else(|| lasting(&report.target_problem, ProblemReason::TargetUnreachable))
+    lasting_problem(&report.source_problem, ProblemReason::SourceUnreachable)
+        .or_else(|| lasting_problem(&report.target_problem, ProblemReason::TargetUnreachable))
         .or_else(|| unwritable_target_problem(config, report.target_refusal.as_ref()?, now))
 }
 
 /// The target answers, but refuses writes.
 fn unwritable_target_problem(config: &AgentConfig, trouble: &Trouble, now: Instant) -> Option<Problem> {
     let reason = denied_reason(trouble.denial);
-    let patience = if reason.is_some() { REFUSAL_BEFORE_REPORT } else { SILENCE_BEFORE_REPORT };
-    if now.duration_since(trouble.since) < patience {
+    let report_after = if reason.is_some() { REFUSAL_BEFORE_REPORT } else { SILENCE_BEFORE_REPORT };
+    if now.duration_since(trouble.since) < report_after {
         return None;
     }
     let reason = reason.unwrap_or(ProblemReason::TargetUnreachable);
@@ -369,13 +373,13 @@ fn follower_name(config: &AgentConfig) -> &str {
 
 /// Another client writes keys that only the mirror may write. The mirror continues.
 fn foreign_writes_problem(config: &AgentConfig, report: &Report) -> Option<Problem> {
-    let standing = &report.view.as_ref()?.foreign;
-    if standing.writes == 0 {
+    let unrepaired = &report.view.as_ref()?.foreign;
+    if unrepaired.writes == 0 {
         return None;
     }
     let (_, target) = sites(config).ok()?;
-    let keys: Vec<String> = standing.keys.iter().map(|key| shown(key)).collect();
-    let next = match config.foreign_writes {
+    let keys: Vec<String> = unrepaired.keys.iter().map(|key| shown(key)).collect();
+    let advice = match config.foreign_writes {
         ForeignWrites::Report => {
             "They stay until the source changes the same keys. Find the writer, then request a resync, or set \
              foreignWrites: Repair"
@@ -387,7 +391,7 @@ fn foreign_writes_problem(config: &AgentConfig, report: &Report) -> Option<Probl
     Some(Problem {
         reason: ProblemReason::ForeignWrites,
         message: format!(
-            "Another client has written to mirrored keys of {}, which only this mirror may write, among them {}. {next}.",
+            "Another client has written to mirrored keys of {}, which only this mirror may write, among them {}. {advice}.",
             target.name,
             keys.join(", ")
         ),
@@ -442,12 +446,12 @@ pub(super) fn describe_approval(config: &AgentConfig) -> String {
 
 /// Message for a stop, in terms of the file: the engine's own messages speak of flags.
 pub fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
-    let follows = follower_name(config);
+    let follower = follower_name(config);
     match stop {
         Stop::TargetDiffers(Counts { missing, differing, extra, .. }) => format!(
-            "{follows} differs from {} (keys with other values: {differing}, only in {follows}: {extra}, missing there: \
+            "{follower} differs from {} (keys with other values: {differing}, only in {follower}: {extra}, missing there: \
              {missing}). Nothing was changed. Check that active names the right site; then allow it with {} (other \
-             values) and prune: true (keys that only {follows} has).",
+             values) and prune: true (keys that only {follower} has).",
             config.active,
             if config.is_in_kubernetes() { "initialSync: Overwrite" } else { "overwrite: true" }
         ),
@@ -456,8 +460,8 @@ pub fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
             config.active
         ),
         Stop::Promoted => format!(
-            "{follows} was promoted: clients write to it, and nothing is copied into it. The setting active is still {}: \
-                 set it to {follows}, with a fence.",
+            "{follower} was promoted: clients write to it, and nothing is copied into it. The setting active is still {}: \
+                 set it to {follower}, with a fence.",
             config.active
         ),
         Stop::SourceChanged { .. } | Stop::SourceRewound { .. } | Stop::PruneGuard { .. } => {

@@ -26,7 +26,7 @@ use crate::switchover::steps::Attempt;
 const FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the duty is derived from the newest readings.
 const DUTY_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// Pause before the records are read again after they contradicted the file's direction.
+/// Pause before the records are read again, after they contradicted the file's direction or a step has failed.
 pub(super) const RECORDS_RECHECK_PAUSE: Duration = Duration::from_secs(5);
 /// Pause after a failed switch.
 pub(super) const SWITCHOVER_RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -45,8 +45,8 @@ pub(super) struct State {
     pub(super) config: AgentConfig,
     /// What the agent knows in addition to the engine's report.
     pub(super) known: AgentFacts,
-    /// Whether the records of a site were missing or unreadable when they were last read.
-    pub(super) unread: bool,
+    /// Whether the records of a site were missing or unreadable when they were last checked.
+    pub(super) lacks_records: bool,
     /// The last term in which this agent saw the file and the records name the same site.
     agreed: Option<u64>,
     /// This agent's last attempt to switch.
@@ -68,7 +68,8 @@ impl State {
             .map(|reading| reading.sight.records().map(|records| records.keys.clone()))
     }
 
-    /// The last term in which the file and the records named the same site, from the last readings or from memory.
+    /// Updates and returns the last term in which the file and the records named the same site: from the last readings,
+    /// else from memory, else from the file.
     pub(super) fn agree(&mut self, config: &AgentConfig) -> Option<u64> {
         self.agreed = agreed_term(config, &self.records()).or(self.agreed);
         self.agreed.or(config.agreed_term)
@@ -100,7 +101,7 @@ impl Agent {
         let state = State {
             config,
             known,
-            unread: false,
+            lacks_records: false,
             agreed: None,
             attempt: None,
             open_switch: None,
@@ -136,7 +137,7 @@ impl Agent {
         Report { stopped, ..report }
     }
 
-    /// Why nothing is copied although nothing has gone wrong.
+    /// Why no engine runs, for the case that nothing has gone wrong.
     pub fn idle(&self) -> &'static str {
         match self.status().phase {
             AgentPhase::Paused => "it is paused, and copies nothing",
@@ -152,13 +153,13 @@ impl Agent {
     /// Mirrors as the file says, until `shutdown` resolves or another agent takes over.
     pub async fn run(&self, file: &Path, shutdown: impl Future<Output = ()>) -> Ended {
         tokio::select! {
-            ended = self.boxed(file) => ended,
+            ended = self.follow_file_boxed(file) => ended,
             () = shutdown => Ended::ShutDown,
         }
     }
 
     /// Boxed, because an `async fn` is compiled again in each crate that polls it.
-    fn boxed<'a>(&'a self, file: &'a Path) -> LocalBoxFuture<'a, Ended> {
+    fn follow_file_boxed<'a>(&'a self, file: &'a Path) -> LocalBoxFuture<'a, Ended> {
         Box::pin(self.follow_file(file))
     }
 
@@ -182,10 +183,11 @@ impl Agent {
         loop {
             clock.tick().await;
             let next = read(file).map_err(|error| error.to_string());
-            let before = std::mem::replace(&mut self.state().known.file_error, next.as_ref().err().cloned());
+            let previous_error =
+                std::mem::replace(&mut self.state().known.file_error, next.as_ref().err().cloned());
             match next {
                 Ok(next) if self.requires_restart(config, &next) => return next,
-                Err(error) if before.as_ref() != Some(&error) => {
+                Err(error) if previous_error.as_ref() != Some(&error) => {
                     tracing::warn!("{error}; the agent continues with the last valid content");
                 }
                 Ok(_) | Err(_) => {}
@@ -193,33 +195,34 @@ impl Agent {
         }
     }
 
-    /// Whether the new file requires a restart of the engine. `agreedTerm` does not while the agent already copies in the requested
-    /// direction, and `done` and `lastActive` only matter to the next agent.
+    /// Whether the new file requires a restart of the engine. A change of `agreedTerm` alone does not while the agent
+    /// already copies in the requested direction, and `done` and `lastActive` only matter to the next agent.
     fn requires_restart(&self, config: &AgentConfig, next: &AgentConfig) -> bool {
         let next = AgentConfig {
             done: config.done.clone(),
             last_active: config.last_active.clone(),
             ..next.clone()
         };
-        let same_wish = AgentConfig { agreed_term: config.agreed_term, ..next.clone() };
-        let differs = self.state().known.recorded.as_ref().is_some_and(|recorded| *recorded != config.active);
-        same_wish != *config || (next != *config && differs)
+        let with_old_agreed_term = AgentConfig { agreed_term: config.agreed_term, ..next.clone() };
+        let copies_other_direction =
+            self.state().known.recorded.as_ref().is_some_and(|recorded| *recorded != config.active);
+        with_old_agreed_term != *config || (next != *config && copies_other_direction)
     }
 
-    /// The problem that a user must solve before anything is copied. `None` during a switchover, because an agent that ends then
-    /// may leave writers kept out.
+    /// The problem that a user must solve before anything is copied, and for which the process may end. `None` for the
+    /// agent of a pair; and during a switchover, because an agent that ends then may leave writers kept out.
     pub fn decision(&self) -> Option<Stop> {
         let stop = self.report().stopped?;
         // The agent of a pair is needed for a failover, whatever keeps it from copying.
         if self.state().config.site.is_some() {
             return None;
         }
-        let goes_on = if let Stop::Agent(problem) = &stop {
+        let is_switching = if let Stop::Agent(problem) = &stop {
             problem.reason.is_of_switch()
         } else {
             self.state().known.switching
         };
-        (!goes_on).then_some(stop)
+        (!is_switching).then_some(stop)
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -239,13 +242,13 @@ impl Agent {
 
     /// Copies nothing during a pause or while the file is invalid. An open switchover is cancelled, so that writers need not wait.
     async fn stand_still_and_cancel_switchover(&self) -> Infallible {
-        let left = async {
+        let cancelled = async {
             while !self.leave_switch().await {
                 tokio::time::sleep(RECORDS_RECHECK_PAUSE).await;
             }
         };
         tokio::select! {
-            () = left => {}
+            () = cancelled => {}
             never = self.stand_still() => match never {},
         }
         self.stand_still().await
@@ -257,12 +260,12 @@ impl Agent {
         self.forget_report();
         state.agreed = current.agreed_term(&state.config.active).or(state.agreed);
         let is_reordered = state.config.sites[0].name != config.sites[0].name;
-        let is_another = state.config.id != config.id;
+        let has_other_id = state.config.id != config.id;
         let known = &mut state.known;
-        if is_reordered || is_another {
+        if is_reordered || has_other_id {
             known.readings = Default::default();
         }
-        if is_another {
+        if has_other_id {
             known.published = None;
         }
         known.readiness = None;
@@ -355,7 +358,7 @@ impl Agent {
 
     /// Reads both sites, and carries out the duty that follows from them until it is done or has changed.
     async fn do_duty(&self, config: &AgentConfig, id: &MirrorId) -> RunOutcome {
-        let asked = Instant::now();
+        let read_started_at = Instant::now();
         self.read_sites(config, id).await;
         let duty = self.state().known.situation(config).duty();
         if self.state().known.observes.take().is_some() {
@@ -369,13 +372,13 @@ impl Agent {
             state.open_switch = None;
             state.known.switching = false;
         }
-        let observed = async |step: LocalBoxFuture<'_, RunOutcome>| {
+        let while_observing = async |step: LocalBoxFuture<'_, RunOutcome>| {
             tokio::select! {
                 outcome = step => outcome,
                 never = self.observe(config) => match never {},
             }
         };
-        let stay = async || {
+        let idle_without_problem = async || {
             self.state().known.problem = None;
             std::future::pending().await
         };
@@ -387,25 +390,25 @@ impl Agent {
                 Duty::Act => Box::pin(self.act(config)).await,
                 Duty::Realign { term, .. } => Box::pin(self.realign(config, id, *term)).await,
                 Duty::TakeOver { site, term } => {
-                    self.pause_if_failed(self.take_over(config, site, *term, asked).await).await
+                    self.pause_if_failed(self.take_over(config, site, *term, read_started_at).await).await
                 }
                 Duty::Refuse => self.pause_if_failed(self.refuse(config, id).await).await,
                 Duty::Open { site } => self.pause_if_failed(self.open(config, site).await).await,
                 Duty::Rejoin { site, term } => {
                     self.pause_if_failed(self.rejoin(config, id, site, *term).await).await
                 }
-                Duty::Observe => observed(Box::pin(stay())).await,
+                Duty::Observe => while_observing(Box::pin(idle_without_problem())).await,
                 Duty::Withdraw { site, .. } => {
                     let step = async {
                         match keep_writers_out(config, id, site).await {
-                            Ok(()) => stay().await,
+                            Ok(()) => idle_without_problem().await,
                             failed => self.pause_if_failed(failed).await,
                         }
                     };
-                    observed(Box::pin(step)).await
+                    while_observing(Box::pin(step)).await
                 }
                 Duty::Lift { site, fenced_at } => {
-                    observed(Box::pin(async {
+                    while_observing(Box::pin(async {
                         self.pause_if_failed(self.lift(config, site, *fenced_at).await).await
                     }))
                     .await
@@ -419,7 +422,7 @@ impl Agent {
     }
 }
 
-/// Why a run with one version of the file ended.
+/// How a duty has ended.
 pub(super) enum RunOutcome {
     /// The agent has ended.
     Ended(Ended),

@@ -39,7 +39,7 @@ pub struct Reading {
     pub revision: i64,
     pub checkpoint: Option<Checkpoint>,
     /// Since when another, empty cluster has answered in the site's place.
-    pub replaced: Option<Instant>,
+    pub replaced_since: Option<Instant>,
     /// When the agent learnt that the site has records.
     pub recorded: Option<Instant>,
     /// Number of mirrored keys, at the site at which they were last counted.
@@ -54,11 +54,11 @@ impl Reading {
         }
         // An empty cluster with another ID may be one stray member behind a load balancer, or the only member that answers
         // during an election.
-        let is_another =
+        let is_other_empty_cluster =
             next.sight == Sight::Empty && self.cluster.is_some_and(|known| Some(known) != next.cluster);
-        if is_another
+        if is_other_empty_cluster
             && let Some(at) = next.at
-            && at.duration_since(*self.replaced.get_or_insert(at)) < LOST_AFTER_SILENCE
+            && at.duration_since(*self.replaced_since.get_or_insert(at)) < LOST_AFTER_SILENCE
         {
             self.at = next.at;
             self.sight = Sight::Silent;
@@ -171,12 +171,12 @@ fn parse_reading(keys: &Keys, attempt: Option<&Attempt>) -> Result<Reading, Stri
         cluster,
         revision: keys.revision,
         checkpoint,
-        replaced: None,
+        replaced_since: None,
         mirrored_keys: None,
     })
 }
 
-/// Reads the records of one site on a new connection.
+/// Reads the records of one site on a new connection; `None` if it is silent, unreadable or empty.
 pub(super) async fn read_records(access: &Access, id: &MirrorId) -> Option<Records> {
     Reader::new(access, id).read(None).await.sight.records().cloned()
 }

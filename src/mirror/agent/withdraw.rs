@@ -7,7 +7,8 @@ use crate::config::MirrorId;
 use crate::switchover::loss;
 use crate::switchover::permissions::{self, FenceError, Writers};
 
-/// Keeps writers out of a site that must not be written to, if the file has a fence of roles.
+/// Keeps writers out of a site that must not be written to, if the file has a fence of roles. Deletes the site's key
+/// `unsent` in any case.
 pub(super) async fn keep_writers_out(config: &AgentConfig, id: &MirrorId, site: &str) -> Result<(), Problem> {
     let failed = |problem: Problem| Problem {
         reason: ProblemReason::FenceRefused,
@@ -17,7 +18,7 @@ pub(super) async fn keep_writers_out(config: &AgentConfig, id: &MirrorId, site: 
         ),
     };
     let writers: Option<Writers> = writers(config, site).map_err(failed)?;
-    // Otherwise this fence would look like that of a switch which can be cancelled.
+    // With this key, the fence would look like that of a switch which can be cancelled.
     loss::delete_own_key(&strongest_access(config, site), id, "unsent")
         .await
         .map_err(|error| failed(error.into()))?;

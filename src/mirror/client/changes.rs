@@ -29,19 +29,19 @@ pub struct Changes {
     pub through: i64,
 }
 
-/// The changes after `since`. `None` if they are not known: the history is gone, there are too many, or the user
-/// may not watch all keys between the mirror's own and the mapped ones.
+/// The changes after `since`. `None` if they are not known: the history is gone, they are too large or too slow to read,
+/// or the user may not watch all keys between the mirror's own and the mapped ones.
 pub async fn changes(
-    side: &Access,
+    access: &Access,
     id: &MirrorId,
     keyspace: &Keyspace,
     since: i64,
 ) -> Result<Option<Changes>, String> {
-    let client = reach(side).await.map_err(|error| error.to_string())?;
+    let client = reach(access).await.map_err(|error| error.to_string())?;
     match tokio::time::timeout(DEADLINE, read_all_changes(&client, id, keyspace, since)).await {
         Err(_) => Ok(None),
         Ok(Err(error)) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(None),
-        Ok(changes) => changes.map_err(|error| describe_error(side, &error)),
+        Ok(changes) => changes.map_err(|error| describe_error(access, &error)),
     }
 }
 
@@ -51,10 +51,10 @@ async fn read_all_changes(
     keyspace: &Keyspace,
     since: i64,
 ) -> Result<Option<Changes>, Error> {
-    let mark = id.key("mark");
-    let written = with_deadline(client.kv_client().put(mark.clone(), "", None)).await?;
-    let last = written.header().map_or(0, ResponseHeader::revision);
-    let span = extend_span(keyspace.hull(Side::Source), &mark);
+    let end_key = id.key("mark");
+    let written = with_deadline(client.kv_client().put(end_key.clone(), "", None)).await?;
+    let end_revision = written.header().map_or(0, ResponseHeader::revision);
+    let span = extend_span(keyspace.hull(Side::Source), &end_key);
     // Begins one revision early, like the watch of the source: see `machine/source.rs`.
     let options =
         WatchOptions::new().with_range(span.range_end()).with_start_revision(since.max(1)).with_fragment();
@@ -70,8 +70,8 @@ async fn read_all_changes(
             return if denied { Err(Error::WatchError(canceled.reason)) } else { Ok(None) };
         }
         for event in response.events {
-            if event.revision >= last {
-                return Ok(Some(Changes { events, through: last - 1 }));
+            if event.revision >= end_revision {
+                return Ok(Some(Changes { events, through: end_revision - 1 }));
             }
             let is_mirrored = matches!(keyspace.of_source(&event.change.key), Fate::Mirrored(_));
             if event.revision > since && is_mirrored {

@@ -29,7 +29,7 @@ pub async fn discarded(
     (connection, attempt): (&Connection, usize),
     keyspace: &Keyspace,
 ) -> Result<i64, InspectError> {
-    let asked = async {
+    let request = async {
         let client =
             connection.client(source, attempt).await.map_err(|error| InspectError(error.to_string()))?;
         // A single key that the mirror's role may read.
@@ -38,16 +38,16 @@ pub async fn discarded(
             .await
             .map_err(|error| InspectError(request_error(source, attempt, &error).to_string()))
     };
-    let late = || InspectError(format!("no answer within {} s", DEADLINE.as_secs()));
-    tokio::time::timeout(DEADLINE, asked).await.map_err(|_| late())?
+    let timeout_error = || InspectError(format!("no answer within {} s", DEADLINE.as_secs()));
+    tokio::time::timeout(DEADLINE, request).await.map_err(|_| timeout_error())?
 }
 
 async fn ask_for_revision(client: &Client, key: Vec<u8>) -> Result<i64, Error> {
-    let old = client
+    let oldest_read = client
         .kv_client()
         .get(key.clone(), Some(GetOptions::new().with_revision(FIRST_CLIENT_REVISION)))
         .await;
-    match old {
+    match oldest_read {
         Ok(_) => return Ok(0),
         Err(error) if classify(&error) == Some(EtcdError::FutureRevision) => return Ok(0),
         Err(error) if classify(&error) == Some(EtcdError::Compacted) => {}
@@ -63,7 +63,7 @@ async fn ask_for_revision(client: &Client, key: Vec<u8>) -> Result<i64, Error> {
     Err(Error::WatchError("the watch ended without a word of the compaction".to_owned()))
 }
 
-/// Cluster ID and revision of both sides.
+/// Cluster ID and revision, in this order, of both sides.
 #[derive(Clone, Copy)]
 pub(crate) struct Heads {
     source: (u64, i64),
@@ -93,12 +93,13 @@ pub(crate) async fn read_heads(
     let read = with_deadline(source.kv_client().get(key, Some(options))).await.ok()?;
     let own = with_deadline(read_own(&target, id)).await.ok()?;
     let owner = own.owner.as_ref().and_then(|stored| Owner::parse(&stored.value).ok());
-    let is_newest = own.owner.iter().chain(&own.checkpoint).any(|stored| stored.modified == own.revision);
+    let own_key_is_newest =
+        own.owner.iter().chain(&own.checkpoint).any(|stored| stored.modified == own.revision);
     let header = read.header()?;
     Some(Heads {
         source: (header.cluster_id(), header.revision()),
         target: (own.cluster, own.revision),
-        wrote_last: is_newest && owner.is_some_and(|owner| owner.epoch == epoch),
+        wrote_last: own_key_is_newest && owner.is_some_and(|owner| owner.epoch == epoch),
     })
 }
 

@@ -80,7 +80,9 @@ impl Connection {
 pub(crate) struct RequestContext {
     pub(crate) access: Access,
     pub(crate) connection: Connection,
+    /// Number of earlier connections that were given up. It selects the endpoint.
     pub(crate) attempt: usize,
+    /// Pause before the client is returned, for backoff and pacing.
     pub(crate) wait: Duration,
 }
 
@@ -94,6 +96,7 @@ impl RequestContext {
         request_error(&self.access, self.attempt, error)
     }
 
+    /// Runs a request with a deadline, and adds the endpoint to its error.
     pub(crate) async fn within<T>(
         &self,
         deadline: Duration,
@@ -136,7 +139,8 @@ async fn reach_at(access: &Access, endpoint: &str) -> Result<Reached, RequestErr
     first_reached(dials).await
 }
 
-/// The first client, or all errors. A blank endpoint is used only if no other one answers soon.
+/// The first client, or all errors. An endpoint without any mirror's keys is used only if none with such keys answers
+/// soon.
 async fn first_reached(
     mut dials: FuturesUnordered<impl Future<Output = Result<Reached, RequestError>>>,
 ) -> Result<Reached, RequestError> {
@@ -189,9 +193,10 @@ async fn list_members(access: &Access, endpoint: &str) -> Result<Vec<Member>, Re
     let Some(domain) = discover::srv_domain(endpoint) else {
         return Ok(vec![Member { url: endpoint.to_owned(), name }]);
     };
-    let found = tokio::time::timeout(CONNECT_DEADLINE, discover::resolve_members(endpoint, domain)).await;
-    let found = found.unwrap_or_else(|_| Err(format!("DNS was silent for {}s", CONNECT_DEADLINE.as_secs())));
-    let urls = found.map_err(|problem| RequestError::new(ErrorKind::Other, problem).at(endpoint))?;
+    let resolved = tokio::time::timeout(CONNECT_DEADLINE, discover::resolve_members(endpoint, domain)).await;
+    let resolved =
+        resolved.unwrap_or_else(|_| Err(format!("DNS was silent for {}s", CONNECT_DEADLINE.as_secs())));
+    let urls = resolved.map_err(|problem| RequestError::new(ErrorKind::Other, problem).at(endpoint))?;
     let name = name.unwrap_or_else(|| domain.to_owned());
     Ok(urls.into_iter().map(|url| Member { url, name: Some(name.clone()) }).collect())
 }
@@ -199,11 +204,11 @@ async fn list_members(access: &Access, endpoint: &str) -> Result<Vec<Member>, Re
 /// Connects to the endpoint that [`endpoint_for_attempt`] names. Each round through all endpoints takes the next member behind
 /// an SRV domain.
 async fn connect(access: &Access, attempt: usize) -> Result<Client, RequestError> {
-    let none = || RequestError::new(ErrorKind::Other, "no endpoint was given");
+    let no_endpoint = || RequestError::new(ErrorKind::Other, "no endpoint was given");
     let count = access.endpoints.len().max(1);
-    let endpoint = access.endpoints.get(attempt % count).ok_or_else(none)?;
+    let endpoint = access.endpoints.get(attempt % count).ok_or_else(no_endpoint)?;
     let members = list_members(access, endpoint).await?;
-    let member = members.get((attempt / count) % members.len().max(1)).ok_or_else(none)?;
+    let member = members.get((attempt / count) % members.len().max(1)).ok_or_else(no_endpoint)?;
     log_in(access, member).await
 }
 

@@ -38,7 +38,7 @@ async fn look_up(resolver: &StubResolver, scheme: &str, domain: &str) -> Result<
     let name = Name::<Vec<u8>>::from_str(domain).map_err(|error| format!("{domain:?}: {error}"))?;
     let prefix = RelativeName::<Vec<u8>>::from_str(service).map_err(|error| error.to_string())?;
     let found = resolver.lookup_srv(prefix, name, 0).await.map_err(|error| error.to_string())?;
-    // Without a record the answer is the domain itself, with the port that was given for this case.
+    // Without a record, the library returns the domain itself with the fallback port, which is 0 here.
     let records = found.into_iter().flat_map(domain::resolv::lookup::srv::FoundSrvs::into_srvs);
     let records = records.filter(|record| record.port() != 0).take(MAX_MEMBERS);
     let mut members: Vec<(u16, String)> = records

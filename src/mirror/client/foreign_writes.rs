@@ -34,13 +34,13 @@ pub(crate) async fn check_gap(
         return Ok(unknown);
     }
     let checkpoint = id.key("checkpoint");
-    let own = Span { start: checkpoint.clone(), end: Some(next_key(&checkpoint)) };
-    let spans: Vec<Span> = keyspace.spans(Side::Target).into_iter().chain([own]).collect();
+    let checkpoint_span = Span { start: checkpoint.clone(), end: Some(next_key(&checkpoint)) };
+    let spans: Vec<Span> = keyspace.spans(Side::Target).into_iter().chain([checkpoint_span]).collect();
     let mut watches = client.watch_client().max_decoding_message_size(WATCH_BYTES);
     // Begins one revision early, like the watch of the source: see `machine/source.rs`.
-    let early = (from - 1).max(1);
+    let start_revision = (from - 1).max(1);
     let options = |span: &Span| {
-        WatchOptions::new().with_range(span.range_end()).with_start_revision(early).with_fragment()
+        WatchOptions::new().with_range(span.range_end()).with_start_revision(start_revision).with_fragment()
     };
     let Some((first, others)) = spans.split_first() else { return Ok(GapCheck::default()) };
     let mut stream = watches.watch(first.start.clone(), Some(options(first))).await?;
@@ -49,13 +49,13 @@ pub(crate) async fn check_gap(
     }
     let mut clock = tokio::time::interval(PROGRESS_REQUEST_INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut created = 0;
+    let mut created_watchers = 0;
     let mut changes = Changes::new();
-    let mut ours = Vec::new();
+    let mut own_revisions = Vec::new();
     loop {
         let message = tokio::select! {
             message = stream.message() => message?,
-            _ = clock.tick(), if created == spans.len() => {
+            _ = clock.tick(), if created_watchers == spans.len() => {
                 stream.request_progress().await?;
                 continue;
             }
@@ -64,20 +64,24 @@ pub(crate) async fn check_gap(
             return Err(Error::Internal("the watch has ended".to_owned()));
         };
         if message.canceled() {
-            let gone = message.compact_revision() > 0
+            let is_compacted = message.compact_revision() > 0
                 || EtcdError::of(message.cancel_reason()) == Some(EtcdError::Compacted);
             let unknown = GapCheck { compacted: message.compact_revision(), ..unknown };
-            return if gone { Ok(unknown) } else { Err(Error::Internal(message.cancel_reason().to_owned())) };
+            return if is_compacted {
+                Ok(unknown)
+            } else {
+                Err(Error::Internal(message.cancel_reason().to_owned()))
+            };
         }
-        created += usize::from(message.created());
+        created_watchers += usize::from(message.created());
         let head = message.header().map_or(0, etcd_client::ResponseHeader::revision);
         if message.watch_id() == STREAM && head >= through {
-            return Ok(classify_changes(changes, &ours));
+            return Ok(classify_changes(changes, &own_revisions));
         }
         for kv in message.events().iter().filter_map(etcd_client::Event::kv) {
             let revision = kv.mod_revision();
             if kv.key() == checkpoint {
-                ours.push(revision);
+                own_revisions.push(revision);
             } else if (from..=through).contains(&revision)
                 && matches!(keyspace.of_target(kv.key()), Fate::Mirrored(_))
             {
@@ -87,8 +91,9 @@ pub(crate) async fn check_gap(
     }
 }
 
-fn classify_changes(mut changes: Changes, ours: &[i64]) -> GapCheck {
-    for revision in ours {
+/// Summarises the changes, without those in revisions that the mirror has made.
+fn classify_changes(mut changes: Changes, own_revisions: &[i64]) -> GapCheck {
+    for revision in own_revisions {
         changes.remove(revision);
     }
     let names = changes.values().take(MAX_NAMED_KEYS).map(|(_, key)| key.clone());

@@ -10,7 +10,7 @@ use quorate_client::error::{EtcdError, classify};
 use super::wire::to_own_key;
 use crate::engine::transaction::OwnKey;
 
-/// How often keys are read if their revision is compacted meanwhile.
+/// Limit of attempts to read keys whose revision is compacted meanwhile.
 const MAX_ATTEMPTS: usize = 3;
 
 /// Keys at one revision.

@@ -17,7 +17,7 @@ use super::wire::Reply;
 use crate::engine::machine::{Event, LeaseAnswer, LeaseRequest};
 use crate::keyspace::{Keyspace, Side};
 
-/// How long all leases of a request may take on one side: a lease lives at least 2 s, and usually far longer.
+/// Deadline for all leases of one request on one side: a lease lives at least 2 s, and usually far longer.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Number of concurrent lease requests.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
@@ -47,7 +47,7 @@ struct SideClient {
 type Failure = (Side, RequestError);
 
 /// The answers, and the failure if some are missing.
-type Round<T> = (Vec<T>, Option<Failure>);
+type PartialAnswers<T> = (Vec<T>, Option<Failure>);
 
 impl Lessor {
     pub(crate) fn new(
@@ -87,16 +87,16 @@ impl Lessor {
                     (LeaseAnswer::Expired(gone, revision), failure)
                 }
             };
-            let (silent, problem) = failure.unzip();
+            let (failed_side, problem) = failure.unzip();
             // Sending fails only when the mirror has ended.
-            drop(replies.send((Event::Lease(answer, silent), problem)).await);
+            drop(replies.send((Event::Lease(answer, failed_side), problem)).await);
         });
         self.running.retain(|task| !task.is_finished());
         self.running.push(task.abort_handle());
     }
 
     /// Makes the next request to this side use another endpoint and a new connection.
-    pub(crate) fn go_elsewhere(&mut self, side: Side) {
+    pub(crate) fn switch_endpoint(&mut self, side: Side) {
         let side_client = match side {
             Side::Source => &mut self.source,
             Side::Target => &mut self.target,
@@ -105,7 +105,7 @@ impl Lessor {
         side_client.connection = Connection::default();
     }
 
-    pub(crate) fn hang_up(&mut self) {
+    pub(crate) fn abort_requests(&mut self) {
         for task in self.running.drain(..) {
             task.abort();
         }
@@ -123,7 +123,11 @@ impl SideClient {
     }
 
     /// Sends a request for each item, several at a time, until the deadline.
-    async fn each<I, T, F>(&self, items: Vec<I>, ask: impl Fn(LeaseClient, I) -> F) -> Round<T>
+    async fn request_each<I, T, F>(
+        &self,
+        items: Vec<I>,
+        ask: impl Fn(LeaseClient, I) -> F,
+    ) -> PartialAnswers<T>
     where
         F: Future<Output = Result<T, Error>>,
     {
@@ -166,13 +170,14 @@ fn deadline_error() -> Error {
     Error::Internal(format!("leases: no answer within {}s", DEADLINE.as_secs()))
 }
 
-/// Creates leases in the target with the TTLs of the source's. A lease that already exists is renewed.
-async fn grant_leases(source: &SideClient, target: &SideClient, ids: Vec<i64>) -> Round<(i64, i64)> {
+/// Creates leases in the target with the TTLs of the source's, and returns their IDs and TTLs. A lease that already
+/// exists is renewed.
+async fn grant_leases(source: &SideClient, target: &SideClient, ids: Vec<i64>) -> PartialAnswers<(i64, i64)> {
     let ttls = |mut leases: LeaseClient, id| async move {
         let seconds = read_ttl(&mut leases, id).await?;
         Ok((id, if seconds > 0 { seconds } else { ORPHAN_TTL_SECONDS }))
     };
-    let (ttls, unknown) = source.each(ids, ttls).await;
+    let (ttls, source_failure) = source.request_each(ids, ttls).await;
     let grant = |mut leases: LeaseClient, (id, seconds)| async move {
         match leases.grant(seconds, Some(LeaseGrantOptions::new().with_id(id))).await {
             Ok(granted) => Ok((id, granted.ttl())),
@@ -185,12 +190,13 @@ async fn grant_leases(source: &SideClient, target: &SideClient, ids: Vec<i64>) -
             Err(error) => Err(error),
         }
     };
-    let (granted, failure) = target.each(ttls, grant).await;
-    (granted, failure.or(unknown))
+    let (granted, failure) = target.request_each(ttls, grant).await;
+    (granted, failure.or(source_failure))
 }
 
-/// Keeps leases of the target alive.
-async fn keep_leases_alive(target: &SideClient, ids: Vec<(i64, i64)>) -> Round<(i64, i64)> {
+/// Renews leases of the target. Takes and returns pairs of ID and TTL in seconds; an answer of 0 means that the lease is
+/// gone.
+async fn keep_leases_alive(target: &SideClient, ids: Vec<(i64, i64)>) -> PartialAnswers<(i64, i64)> {
     let keep = |mut leases: LeaseClient, (id, seconds)| async move {
         let seconds = match (renew_lease(&mut leases, id).await?, seconds) {
             (false, _) => 0,
@@ -199,7 +205,7 @@ async fn keep_leases_alive(target: &SideClient, ids: Vec<(i64, i64)>) -> Round<(
         };
         Ok((id, seconds))
     };
-    let (kept, failure) = target.each(ids, keep).await;
+    let (kept, failure) = target.request_each(ids, keep).await;
     let ended = kept.iter().filter(|(_, seconds)| *seconds == 0).count();
     if ended > 0 {
         tracing::info!("{ended} leases have expired in the target although they were kept alive");
@@ -214,9 +220,8 @@ async fn check_expiry(source: &SideClient, key: Vec<u8>, ids: Vec<i64>) -> (Vec<
     if let Err(failure) = source.read(key.clone()).await {
         return (Vec::new(), 0, Some(failure));
     }
-    let check_expiry =
-        |mut leases: LeaseClient, id| async move { Ok((id, read_ttl(&mut leases, id).await?)) };
-    let (ttls, failure) = source.each(ids, check_expiry).await;
+    let ttl_of = |mut leases: LeaseClient, id| async move { Ok((id, read_ttl(&mut leases, id).await?)) };
+    let (ttls, failure) = source.request_each(ids, ttl_of).await;
     match source.read(key).await {
         Ok(revision) => {
             let gone = ttls.iter().filter(|(_, seconds)| *seconds == 0).map(|(id, _)| *id);
@@ -235,7 +240,8 @@ pub(crate) async fn renew_lease(leases: &mut LeaseClient, id: i64) -> Result<boo
     }
 }
 
-/// TTL of a lease; 0 if it does not exist. An expired lease whose keys are not deleted yet still exists.
+/// The TTL that a lease was granted with, not the time left; 0 if it does not exist. An expired lease whose keys are not
+/// deleted yet still exists.
 async fn read_ttl(leases: &mut LeaseClient, id: i64) -> Result<i64, Error> {
     Ok(leases.time_to_live(id, None).await?.granted_ttl().max(0))
 }

@@ -2,45 +2,46 @@
 
 use std::ops::Range;
 
-/// What to upgrade to: the first releases without any quirk.
+/// What to upgrade to: the first releases without a quirk that the mirror warns of at its start.
 pub(crate) const WITHOUT_QUIRKS: &str = "3.5.32, 3.6.12 or newer";
 
 /// One row of the table.
 struct Quirk {
     /// The patches of 3.4, 3.5 and 3.6 that have it.
     patches: [Range<u32>; 3],
-    does: &'static str,
-    answer: &'static str,
+    behaviour: &'static str,
+    consequence: &'static str,
 }
 
 /// etcd issues 15220 and 17507.
 const EARLY_PROGRESS: Quirk = Quirk {
     patches: [0..31, 0..13, 0..2],
-    does: "may report a watch's progress before sending its events",
-    answer: "the checkpoint moves only with changes, and a compaction may cost a scan",
+    behaviour: "may report a watch's progress before sending its events",
+    consequence: "the checkpoint moves only with changes, and a compaction may cost a scan",
 };
 /// Because of this quirk, every watch begins one revision early, whatever the release.
 const LOST_EVENTS: Quirk = Quirk {
     patches: [0..34, 0..16, 0..0],
-    does: "may lose events when it compacts its history",
-    answer: "watches begin one revision early; a slow mirror may still miss changes, so compare both sides regularly",
+    behaviour: "may lose events when it compacts its history",
+    consequence: "watches begin one revision early; a slow mirror may still miss changes, so compare both sides regularly",
 };
 /// Applies with auth on. The mirror recognises this quirk by the refusal, and then has an empty version.
 const CLOSED_STATUS: Quirk = Quirk {
     patches: [42..46, 28..32, 0..12],
-    does: "reports its status to root only",
-    answer: "the checkpoint moves only with changes, a compaction may cost a scan, and a source that was restored is \
+    behaviour: "reports its status to root only",
+    consequence: "the checkpoint moves only with changes, a compaction may cost a scan, and a source that was restored is \
              found by its revision only",
 };
-/// The patches of 3.4, 3.5 and 3.6 that renew a lease for a user who may not write its keys.
+/// etcd renews a lease for a user who may not write its keys.
 const UNCHECKED_RENEWALS: Quirk = Quirk {
     patches: [0..u32::MAX, 0..28, 0..9],
-    does: "lets fenced clients renew their leases",
-    answer: "the readiness warns of it",
+    behaviour: "lets fenced clients renew their leases",
+    consequence: "the readiness warns of it",
 };
 
 impl Quirk {
-    /// Releases before 3.4 count as 3.4.0. An unreadable version is taken for a newer one.
+    /// Whether this release has the quirk. Releases before 3.4 count as 3.4.0, and an unreadable version as one without
+    /// quirks.
     fn is_in(&self, version: &str) -> bool {
         let mut numbers = version.split(['.', '-', '+']).map(str::parse::<u32>);
         let mut next = || numbers.next().and_then(Result::ok);
@@ -69,7 +70,7 @@ pub(crate) fn checks_renewals(version: &str) -> bool {
 /// What a user must know about a source of this version.
 pub(crate) fn version_warnings(version: &str) -> Vec<String> {
     let warning = |source: &str, quirk: &Quirk| {
-        format!("{source} {}. So {}. Upgrade it to {WITHOUT_QUIRKS}", quirk.does, quirk.answer)
+        format!("{source} {}. So {}. Upgrade it to {WITHOUT_QUIRKS}", quirk.behaviour, quirk.consequence)
     };
     if version.is_empty() {
         return vec![warning("the source", &CLOSED_STATUS)];
@@ -91,10 +92,10 @@ mod tests {
             (CLOSED_STATUS, "3.4.42 3.4.45 3.5.28 3.5.31 3.6.0 3.6.11", "3.4.41 3.5.27"),
         ] {
             for version in with.split(' ') {
-                assert!(quirk.is_in(version), "{version} {}", quirk.does);
+                assert!(quirk.is_in(version), "{version} {}", quirk.behaviour);
             }
             for version in without.split(' ').chain(["3.5.32", "3.6.12", "3.7.0", "4.0.0", "main"]) {
-                assert!(!quirk.is_in(version), "{version} {}", quirk.does);
+                assert!(!quirk.is_in(version), "{version} {}", quirk.behaviour);
             }
         }
         let versions = ["", "3.5.12", "3.5.13", "3.5.16"];

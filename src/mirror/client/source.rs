@@ -35,6 +35,7 @@ const MAX_CONCURRENT_OWNER_READS: usize = 64;
 pub(crate) struct Source {
     access: Access,
     keyspace: Keyspace,
+    /// Full name of the key `site`.
     site: Vec<u8>,
     connection: Connection,
     /// A second connection for samples while watches are not read. Three unread watches fill the HTTP/2 window that all answers
@@ -94,9 +95,10 @@ impl Source {
         self.running.push(task.abort_handle());
     }
 
+    /// Requests a sample after `wait`; with `elsewhere`, from the next endpoint on a new connection.
     pub(crate) fn probe(&mut self, elsewhere: bool, wait: Duration) {
         if elsewhere {
-            self.hang_up();
+            self.abort_requests();
             self.attempt += 1;
             self.connection = Connection::default();
             self.spare = Connection::default();
@@ -108,7 +110,7 @@ impl Source {
         let held_up = Arc::clone(&self.held_up);
         self.spawn(async move {
             // The sample that precedes a watch never uses the spare connection: only a running watch is held up.
-            let beside = async {
+            let on_spare = async {
                 loop {
                     tokio::time::sleep(SPARE_AFTER).await;
                     if held_up.load(Ordering::Relaxed) {
@@ -118,7 +120,7 @@ impl Source {
             };
             tokio::select! {
                 sample = context.sample(key.clone(), site.clone()) => sample_reply(sample),
-                sample = beside => sample_reply(sample),
+                sample = on_spare => sample_reply(sample),
             }
         });
     }
@@ -176,7 +178,7 @@ impl Source {
         self.watch.iter().for_each(Listener::ask_for_progress);
     }
 
-    pub(crate) fn hang_up(&mut self) {
+    pub(crate) fn abort_requests(&mut self) {
         self.watch = None;
         for task in self.running.drain(..) {
             task.abort();

@@ -16,7 +16,7 @@ use crate::store::checkpoint::Checkpoint;
 struct Answer {
     cluster: ClusterId,
     /// The source cluster that the endpoint's checkpoint names, if it has a checkpoint.
-    copies: Option<ClusterId>,
+    source_cluster: Option<ClusterId>,
 }
 
 type Answers<'a> = BTreeMap<&'a String, Answer>;
@@ -32,9 +32,14 @@ pub(crate) async fn remove_stray_endpoints(
         return Ok([source.clone(), target.clone()]);
     }
     let (sources, targets) = tokio::join!(ask_all_endpoints(source, id), ask_all_endpoints(target, id));
-    let recorded = targets.values().find(|answer| answer.copies.is_some());
+    let recorded = targets.values().find(|answer| answer.source_cluster.is_some());
     Ok([
-        keep_matching_endpoints("source", source, &sources, recorded.and_then(|answer| answer.copies))?,
+        keep_matching_endpoints(
+            "source",
+            source,
+            &sources,
+            recorded.and_then(|answer| answer.source_cluster),
+        )?,
         keep_matching_endpoints("target", target, &targets, recorded.map(|answer| answer.cluster))?,
     ])
 }
@@ -48,19 +53,19 @@ async fn ask_all_endpoints<'a>(side: &'a Access, id: &MirrorId) -> Answers<'a> {
             let members = with_deadline(client.cluster_client().member_list()).await.ok()?;
             return Some((
                 endpoint,
-                Answer { cluster: ClusterId(members.header()?.cluster_id()), copies: None },
+                Answer { cluster: ClusterId(members.header()?.cluster_id()), source_cluster: None },
             ));
         };
         let checkpoint = read.kvs().first().and_then(|stored| Checkpoint::parse(stored.value()).ok());
-        let copies = checkpoint.map(|checkpoint| checkpoint.source.cluster);
-        Some((endpoint, Answer { cluster: ClusterId(read.header()?.cluster_id()), copies }))
+        let source_cluster = checkpoint.map(|checkpoint| checkpoint.source.cluster);
+        Some((endpoint, Answer { cluster: ClusterId(read.header()?.cluster_id()), source_cluster }))
     });
     let mut asked: FuturesUnordered<_> = asked.collect();
     let mut answers = Answers::new();
-    let mut end = Instant::now() + OTHER_ENDPOINTS_TIMEOUT;
-    while let Ok(Some(answer)) = timeout_at(end, asked.next()).await {
+    let mut deadline = Instant::now() + OTHER_ENDPOINTS_TIMEOUT;
+    while let Ok(Some(answer)) = timeout_at(deadline, asked.next()).await {
         if answers.is_empty() && answer.is_some() {
-            end = Instant::now() + OTHER_ENDPOINTS_TIMEOUT;
+            deadline = Instant::now() + OTHER_ENDPOINTS_TIMEOUT;
         }
         answers.extend(answer);
     }
@@ -77,13 +82,16 @@ fn keep_matching_endpoints(
     if clusters().min() == clusters().max() {
         return Ok(side.clone());
     }
-    let each: Vec<String> =
+    let descriptions: Vec<String> =
         answers.iter().map(|(endpoint, answer)| format!("{endpoint} is {}", answer.cluster)).collect();
-    let disagree = format!("the endpoints of the {name} belong to different clusters ({})", each.join(", "));
+    let disagreement =
+        format!("the endpoints of the {name} belong to different clusters ({})", descriptions.join(", "));
     let Some(recorded) = recorded.filter(|recorded| clusters().any(|cluster| cluster == *recorded)) else {
-        return Err(format!("{disagree}; remove the wrong endpoint, or let its member rejoin its cluster"));
+        return Err(format!(
+            "{disagreement}; remove the wrong endpoint, or let its member rejoin its cluster"
+        ));
     };
-    tracing::warn!("{disagree}; only those of {recorded} are used, which the checkpoint belongs to");
+    tracing::warn!("{disagreement}; only those of {recorded} are used, which the checkpoint belongs to");
     let is_kept = |endpoint: &&String| answers.get(endpoint).is_none_or(|answer| answer.cluster == recorded);
     Ok(Access { endpoints: side.endpoints.iter().filter(is_kept).cloned().collect(), ..side.clone() })
 }

@@ -1,4 +1,4 @@
-//! Sends the machine's requests to the target, one at a time, each with a deadline.
+//! Sends the machine's requests to the target, each with a deadline.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -62,17 +62,17 @@ impl Target {
     }
 
     /// Makes the next request use another endpoint and a new connection.
-    pub(crate) fn go_elsewhere(&mut self) {
+    pub(crate) fn switch_endpoint(&mut self) {
         self.attempt += 1;
         self.connection = Connection::default();
     }
 
     pub(crate) fn ask(&mut self, command: Command, wait: Duration) {
-        self.ask_as(None, command, wait);
+        self.ask_as_owner(None, command, wait);
     }
 
     /// Like `ask`, but a page counts as lost unless the owner key has this value.
-    pub(crate) fn ask_as(&mut self, owner: Option<Vec<u8>>, command: Command, wait: Duration) {
+    pub(crate) fn ask_as_owner(&mut self, owner: Option<Vec<u8>>, command: Command, wait: Duration) {
         let access = self.access.clone();
         let connection = self.connection.clone();
         let attempt = self.attempt;
@@ -80,7 +80,7 @@ impl Target {
         let id = self.id.clone();
         let keyspace = self.keyspace.clone();
         let replies = self.replies.clone();
-        let lost = no_answer_event(&command);
+        let if_unanswered = no_answer_event(&command);
         let deadline = deadline_for(&command);
         let task = tokio::spawn(async move {
             let answer = match context.client().await {
@@ -92,7 +92,7 @@ impl Target {
             };
             let event = match answer {
                 Ok(event) => (event, None),
-                Err(problem) => (failure_event(lost, &problem), Some(problem)),
+                Err(problem) => (failure_event(if_unanswered, &problem), Some(problem)),
             };
             // Sending fails only when the mirror has ended.
             drop(replies.send(event).await);
@@ -101,7 +101,7 @@ impl Target {
         self.running.push(task.abort_handle());
     }
 
-    pub(crate) fn hang_up(&mut self) {
+    pub(crate) fn abort_requests(&mut self) {
         for task in self.running.drain(..) {
             task.abort();
         }
@@ -127,8 +127,8 @@ async fn send_command(
             // Two reads instead of a transaction, which can crash old releases of etcd: see `keys.rs`.
             let page = page_of(kv.get(span.start.clone(), Some(range_options(&span, keys))).await?);
             if let Some(owner) = owner {
-                let then = GetOptions::new().with_revision(page.revision);
-                let read = kv.get(id.key("owner"), Some(then)).await?;
+                let at_page_revision = GetOptions::new().with_revision(page.revision);
+                let read = kv.get(id.key("owner"), Some(at_page_revision)).await?;
                 if read.kvs().first().is_none_or(|stored| stored.value() != owner) {
                     return Ok(Event::TargetPageLost(number));
                 }
@@ -161,11 +161,11 @@ async fn send_command(
 
 /// Grants the holding leases that do not exist yet.
 async fn grant_holding_leases(client: &Client, holding: HoldingLeases) -> Result<(), Error> {
-    // If the user may not list leases, all holding leases are granted.
-    let known = with_deadline(client.lease_client().leases()).await;
-    let known: BTreeSet<i64> =
-        known.map(|known| known.leases().iter().map(LeaseStatus::id).collect()).unwrap_or_default();
-    let missing = holding.ids().filter(|id| !known.contains(id)).map(|id| {
+    // If the user may not list leases, a grant is sent for each holding lease.
+    let existing = with_deadline(client.lease_client().leases()).await;
+    let existing: BTreeSet<i64> =
+        existing.map(|existing| existing.leases().iter().map(LeaseStatus::id).collect()).unwrap_or_default();
+    let missing = holding.ids().filter(|id| !existing.contains(id)).map(|id| {
         let mut leases = client.lease_client();
         async move {
             let options = LeaseGrantOptions::new().with_id(id);
@@ -230,9 +230,9 @@ fn no_answer_event(command: &Command) -> Event {
     }
 }
 
-/// The event for a failed request.
-fn failure_event(lost: Event, problem: &RequestError) -> Event {
-    match (lost, to_refusal(problem)) {
+/// The event for a failed request: `if_unanswered`, unless the error says more.
+fn failure_event(if_unanswered: Event, problem: &RequestError) -> Event {
+    match (if_unanswered, to_refusal(problem)) {
         // Compacted: the page took so long that its owner could no longer be read.
         (Event::TargetPageLost(number), _)
             if problem.needs_smaller_page() || problem.is(EtcdError::Compacted) =>
@@ -240,7 +240,7 @@ fn failure_event(lost: Event, problem: &RequestError) -> Event {
             Event::TargetPageTooLarge(number)
         }
         (Event::TargetNoAnswer, Some(refusal)) => Event::Refused(refusal),
-        (lost, _) => lost,
+        (if_unanswered, _) => if_unanswered,
     }
 }
 

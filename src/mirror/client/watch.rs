@@ -46,12 +46,14 @@ pub(crate) struct Listener {
 
 impl Listener {
     pub(crate) fn start(context: RequestContext, watch: Watch, watch_replies: mpsc::Sender<Reply>) -> Self {
-        let (ask, asked) = mpsc::channel(1);
+        let (ask, progress_requests) = mpsc::channel(1);
         let task = tokio::spawn(async move {
             let ended = match watch.spans.as_slice() {
-                [span] if watch.windows => context.catch_up(&watch, span, asked, &watch_replies).await,
-                [span] => context.listen(&watch, span, asked, &watch_replies).await,
-                spans => context.join(&watch, spans, asked, &watch_replies).await,
+                [span] if watch.windows => {
+                    context.listen_in_windows(&watch, span, progress_requests, &watch_replies).await
+                }
+                [span] => context.listen(&watch, span, progress_requests, &watch_replies).await,
+                spans => context.listen_to_ranges(&watch, spans, progress_requests, &watch_replies).await,
             };
             let denied = ended.as_ref().is_err_and(|problem| problem.is(EtcdError::PermissionDenied));
             let ending = if denied { Event::WatchDenied } else { Event::WatchEnded };
@@ -75,24 +77,24 @@ impl Drop for Listener {
 
 impl RequestContext {
     /// Watches each range by a listener of its own, until one of them ends or the receiver is gone.
-    async fn join(
+    async fn listen_to_ranges(
         &self,
         watch: &Watch,
         spans: &[Span],
-        mut asked: mpsc::Receiver<()>,
+        mut progress_requests: mpsc::Receiver<()>,
         watch_replies: &mpsc::Sender<Reply>,
     ) -> Result<(), RequestError> {
         let start = |span: &Span| {
             let (sender, receiver) = mpsc::channel(MAX_BUFFERED_ANSWERS);
-            let one = Watch { spans: vec![span.clone()], ..*watch };
-            (Listener::start(self.clone(), one, sender), receiver)
+            let range_watch = Watch { spans: vec![span.clone()], ..*watch };
+            (Listener::start(self.clone(), range_watch, sender), receiver)
         };
         let (listeners, mut receiver): (Vec<_>, Vec<_>) = spans.iter().map(start).unzip();
         let mut ranges = Ranges::new(spans.len(), watch.from);
         loop {
             let next = poll_fn(|context| {
-                let mut read = receiver.iter_mut().enumerate().filter(|(range, _)| ranges.wants(*range));
-                let ready = read.find_map(|(range, receiver)| match receiver.poll_recv(context) {
+                let mut wanted = receiver.iter_mut().enumerate().filter(|(range, _)| ranges.wants(*range));
+                let ready = wanted.find_map(|(range, receiver)| match receiver.poll_recv(context) {
                     Poll::Ready(reply) => Some((range, reply)),
                     Poll::Pending => None,
                 });
@@ -100,7 +102,7 @@ impl RequestContext {
             });
             let (range, reply) = tokio::select! {
                 next = next => next,
-                Some(()) = asked.recv() => {
+                Some(()) = progress_requests.recv() => {
                     listeners.iter().for_each(Listener::ask_for_progress);
                     continue;
                 }
@@ -121,7 +123,7 @@ impl RequestContext {
         &self,
         watch: &Watch,
         span: &Span,
-        mut asked: mpsc::Receiver<()>,
+        mut progress_requests: mpsc::Receiver<()>,
         watch_replies: &mpsc::Sender<Reply>,
     ) -> Result<(), RequestError> {
         let client = self.client().await?;
@@ -129,10 +131,10 @@ impl RequestContext {
         let opened = watches.watch(span.start.clone(), Some(watch_options(span, watch.from)));
         let mut stream = self.within(WATCH_DEADLINE, opened).await?;
         loop {
-            let Ok(room) = watch_replies.reserve().await else { return Ok(()) };
+            let Ok(permit) = watch_replies.reserve().await else { return Ok(()) };
             let message = tokio::select! {
                 message = stream.message() => message,
-                Some(()) = asked.recv() => {
+                Some(()) = progress_requests.recv() => {
                     stream.request_progress().await.map_err(|error| self.request_error(&error))?;
                     continue;
                 }
@@ -145,16 +147,17 @@ impl RequestContext {
                 let message = format!("the source ended the watch: {reason}");
                 return Err(RequestError::new(ErrorKind::of(reason), message));
             }
-            room.send((Event::WatchAnswer(watch.number, response), None));
+            permit.send((Event::WatchAnswer(watch.number, response), None));
         }
     }
 
-    /// Runs several streams while much history lies ahead, until one of them ends or the receiver is gone.
-    async fn catch_up(
+    /// Runs several streams while much history lies ahead, and otherwise one, until one of them ends or the receiver is
+    /// gone.
+    async fn listen_in_windows(
         &self,
         watch: &Watch,
         span: &Span,
-        mut asked: mpsc::Receiver<()>,
+        mut progress_requests: mpsc::Receiver<()>,
         watch_replies: &mpsc::Sender<Reply>,
     ) -> Result<(), RequestError> {
         let (sender, mut receiver) = mpsc::channel(MAX_BUFFERED_ANSWERS);
@@ -167,7 +170,7 @@ impl RequestContext {
         loop {
             let (event, problem) = tokio::select! {
                 Some(reply) = receiver.recv() => reply,
-                Some(()) = asked.recv() => {
+                Some(()) = progress_requests.recv() => {
                     let created = windows.created().filter_map(|number| listeners.get(&number));
                     created.for_each(Listener::ask_for_progress);
                     continue;

@@ -58,15 +58,15 @@ pub(crate) struct Assembler {
     /// All revisions up to this one have been handed out.
     known: i64,
     /// Revisions that may still be incomplete.
-    open: BTreeMap<i64, Vec<KeyChange>>,
-    /// Events that arrived again, or belong to revisions already handed out.
+    incomplete: BTreeMap<i64, Vec<KeyChange>>,
+    /// Number of events of revisions that were handed out already.
     pub stale: u64,
 }
 
 impl Assembler {
     /// An assembler for a stream that begins after `known`.
     pub(crate) fn new(known: i64) -> Self {
-        Self { created: false, known, open: BTreeMap::new(), stale: 0 }
+        Self { created: false, known, incomplete: BTreeMap::new(), stale: 0 }
     }
 
     /// The revision up to which everything has arrived.
@@ -92,10 +92,10 @@ impl Assembler {
             if event.revision <= self.known {
                 self.stale += 1;
             } else {
-                self.open.entry(event.revision).or_default().push(event.change);
+                self.incomplete.entry(event.revision).or_default().push(event.change);
             }
         }
-        let last = self.open.keys().next_back().copied();
+        let last = self.incomplete.keys().next_back().copied();
         // An answer has whole revisions, except the last one of a fragment. Older revisions are handed out at once,
         // because all fragments together are as large as a thousand revisions.
         last.map_or_else(Vec::new, |last| self.flush(if response.fragment { last - 1 } else { last }))
@@ -108,9 +108,9 @@ impl Assembler {
     /// Hands out all revisions up to this one.
     fn flush(&mut self, through: i64) -> Vec<Revision> {
         self.known = through;
-        let later = self.open.split_off(&(through + 1));
-        let whole = std::mem::replace(&mut self.open, later);
-        whole.into_iter().map(|(revision, changes)| Revision { revision, changes }).collect()
+        let later = self.incomplete.split_off(&(through + 1));
+        let complete = std::mem::replace(&mut self.incomplete, later);
+        complete.into_iter().map(|(revision, changes)| Revision { revision, changes }).collect()
     }
 }
 

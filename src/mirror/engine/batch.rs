@@ -50,7 +50,7 @@ impl KeyChange {
         self.key.len() + self.value.as_ref().map_or(0, Vec::len) + CHANGE_BYTES
     }
 
-    /// The operation for the target.
+    /// The operation for the target; `None` if the key is not mirrored.
     pub fn op(&self, keyspace: &Keyspace, leases: LeasePolicy) -> Option<Op> {
         let Fate::Mirrored(key) = keyspace.of_source(&self.key) else { return None };
         let is_skipped = self.lease != 0 && leases == LeasePolicy::Skip;
@@ -92,20 +92,21 @@ pub(crate) fn gather(
 ) -> Batch {
     let Some(first) = waiting.front() else { return Batch::default() };
     let ops = last_of_each(first.ops(keyspace, leases));
-    let whole = capacity(limits.level, false);
+    let max_in_transaction = capacity(limits.level, false);
     let mut size = size_in_bytes(&ops);
-    if offset > 0 || ops.len() > whole || size > limits.hard_bytes {
+    if offset > 0 || ops.len() > max_in_transaction || size > limits.hard_bytes {
         return partial_batch(first.revision, ops, offset, limits);
     }
     // With more changes waiting than fit, the mirror is behind; then throughput matters more than latency.
-    let behind = waiting.len() > limits.stream_operations;
-    let most = if behind { limits.scan_operations } else { limits.stream_operations }.min(whole);
+    let is_behind = waiting.len() > limits.stream_operations;
+    let max_operations =
+        if is_behind { limits.scan_operations } else { limits.stream_operations }.min(max_in_transaction);
     let mut batch = Batch { ops, done: 1, revision: first.revision, offset: 0 };
     for revision in waiting.iter().skip(1) {
         let next = revision.ops(keyspace, leases);
         // A key that changes repeatedly is counted each time, so the size is rather over- than underestimated.
         size += size_in_bytes(&next);
-        if size > limits.bytes || !make_space(&mut batch.ops, next.len(), most) {
+        if size > limits.bytes || !make_space(&mut batch.ops, next.len(), max_operations) {
             break;
         }
         batch.ops.extend(next);
@@ -116,26 +117,26 @@ pub(crate) fn gather(
     batch
 }
 
-/// Returns whether `more` changes fit in. Repeated changes of the same keys are merged first if the batch seems full; the merge
-/// is worth its cost only if it makes space for as many changes again.
-fn make_space(ops: &mut Vec<Op>, more: usize, most: usize) -> bool {
-    if ops.len() + more <= most {
+/// Returns whether `more` changes fit in. If they do not fit at once, repeated changes of the same keys are merged. The
+/// batch then grows only if it is at most half full, so that the costly merge is not repeated for each revision.
+fn make_space(ops: &mut Vec<Op>, more: usize, max_operations: usize) -> bool {
+    if ops.len() + more <= max_operations {
         return true;
     }
     *ops = last_of_each(std::mem::take(ops));
-    ops.len() <= most / 2 && ops.len() + more <= most
+    ops.len() <= max_operations / 2 && ops.len() + more <= max_operations
 }
 
 /// A part of a revision that is too large for one transaction. Changes are sorted by key, so that a count identifies the
 /// ones that are done.
 fn partial_batch(revision: i64, ops: Vec<Op>, offset: usize, limits: &Limits) -> Batch {
-    let most = limits.stream_operations.min(capacity(limits.level, false));
+    let max_operations = limits.stream_operations.min(capacity(limits.level, false));
     let mut size = 0;
     let mut rest = ops.into_iter().skip(offset).peekable();
     let mut ops = Vec::new();
     while let Some(op) = rest.peek() {
         size += op.bytes();
-        if !ops.is_empty() && (ops.len() == most || size > limits.bytes) {
+        if !ops.is_empty() && (ops.len() == max_operations || size > limits.bytes) {
             break;
         }
         ops.extend(rest.next());
@@ -144,7 +145,7 @@ fn partial_batch(revision: i64, ops: Vec<Op>, offset: usize, limits: &Limits) ->
     Batch { ops, done, revision, offset }
 }
 
-/// How many of these operations fit into one transaction of a scan.
+/// How many of the first operations fit into one transaction of a scan; at least one, if there is any.
 pub fn fitting<'a>(ops: impl Iterator<Item = &'a Op>, limits: &Limits) -> usize {
     let mut count = 0;
     let mut size = 0;
@@ -152,8 +153,8 @@ pub fn fitting<'a>(ops: impl Iterator<Item = &'a Op>, limits: &Limits) -> usize 
     for op in ops {
         size += op.bytes();
         adding |= matches!(op, Op::Add { .. });
-        let most = limits.scan_operations.min(capacity(limits.level, adding));
-        if count > 0 && (count + 1 > most || size > limits.bytes) {
+        let max_operations = limits.scan_operations.min(capacity(limits.level, adding));
+        if count > 0 && (count + 1 > max_operations || size > limits.bytes) {
             break;
         }
         count += 1;

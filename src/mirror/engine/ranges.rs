@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use super::assembler::{Response, WatchEvent};
 
-/// Changes that are kept before the ranges that are ahead have to wait.
+/// Bytes of kept changes from which the ranges that are ahead have to wait.
 const MAX_BYTES: usize = 8 << 20;
 
 /// All ranges of a watch.
@@ -48,8 +48,8 @@ impl Ranges {
 
     /// Whether to read the answers of a range now.
     pub fn wants(&self, range: usize) -> bool {
-        let last = self.open.iter().map(|range| range.whole).min();
-        self.kept_bytes < MAX_BYTES || self.open.get(range).map(|range| range.whole) == last
+        let slowest = self.open.iter().map(|range| range.whole).min();
+        self.kept_bytes < MAX_BYTES || self.open.get(range).map(|range| range.whole) == slowest
     }
 
     /// Takes an answer of a range; returns answers as a single watch gives them.
@@ -61,8 +61,8 @@ impl Ranges {
         let empty = Response { events: Vec::new(), created: false, fragment: false, ..response.clone() };
         if response.created {
             range.created = true;
-            let all = self.open.iter().all(|range| range.created);
-            let announces = all && !std::mem::replace(&mut self.announced, all);
+            let all_created = self.open.iter().all(|range| range.created);
+            let announces = all_created && !std::mem::replace(&mut self.announced, all_created);
             return if announces { vec![Response { created: true, ..empty }] } else { Vec::new() };
         }
         match response.events.last().map(|event| event.revision) {

@@ -82,9 +82,9 @@ impl Page {
     /// How many keys the next page may have, so that it has about `bytes`. `keys` was the limit of this page. Later keys may
     /// be larger than these, so the limit grows sixteenfold at most.
     pub(crate) fn next_size(&self, keys: usize, bytes: usize) -> usize {
-        let all: usize = self.entries.iter().map(|entry| entry.key.len() + entry.value.len()).sum();
-        let each = (all / self.entries.len().max(1)).max(1);
-        (bytes / each).clamp(1, keys.saturating_mul(16).max(1))
+        let total_bytes: usize = self.entries.iter().map(|entry| entry.key.len() + entry.value.len()).sum();
+        let bytes_per_key = (total_bytes / self.entries.len().max(1)).max(1);
+        (bytes / bytes_per_key).clamp(1, keys.saturating_mul(16).max(1))
     }
 }
 
@@ -197,6 +197,7 @@ fn mirrored_entries(
     Ok(mirrored)
 }
 
+/// The next source entry that `leases: Skip` does not leave out.
 fn next_copied<'a>(
     source: &mut impl Iterator<Item = (&'a PageEntry, Vec<u8>)>,
     leases: LeasePolicy,
@@ -237,14 +238,14 @@ pub fn remedy(
     leases: LeasePolicy,
 ) -> Option<Op> {
     let key = differing.target.clone();
-    let own = owned.has(&key, differing.modified);
+    let is_owned = owned.has(&key, differing.modified);
     match &differing.difference {
-        Difference::Missing(entry) if own => Some(put_op(key, entry, leases)),
+        Difference::Missing(entry) if is_owned => Some(put_op(key, entry, leases)),
         Difference::Missing(entry) => {
             Some(Op::Add { key, value: entry.value.clone(), lease: leases.of(entry.lease) })
         }
-        Difference::Differing(entry) => (own || policy.overwrite).then(|| put_op(key, entry, leases)),
-        Difference::Extra => (own || policy.prune).then_some(Op::Delete(key)),
+        Difference::Differing(entry) => (is_owned || policy.overwrite).then(|| put_op(key, entry, leases)),
+        Difference::Extra => (is_owned || policy.prune).then_some(Op::Delete(key)),
     }
 }
 

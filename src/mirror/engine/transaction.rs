@@ -44,16 +44,16 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    /// Number of keys that the transaction writes, and their bytes with the values.
+    /// Number of keys that the transaction puts or deletes, and their bytes with the values.
     pub fn size(&self) -> (u64, u64) {
         self.then.iter().fold((0, 0), |(keys, bytes), node| {
-            let (more, larger) = match node {
+            let (node_keys, node_bytes) = match node {
                 Node::Put { key, value, .. } => (1, (key.len() + value.len()) as u64),
                 Node::Delete(key) => (1, key.len() as u64),
                 Node::Get(_) => (0, 0),
                 Node::Nested(nested) => nested.size(),
             };
-            (keys + more, bytes + larger)
+            (keys + node_keys, bytes + node_bytes)
         })
     }
 }
@@ -179,8 +179,8 @@ fn flat_capacity(level: usize, adding: bool) -> usize {
 
 /// Number of nested transactions, and operations in each.
 fn nested_shape(level: usize, adding: bool) -> (usize, usize) {
-    let both = flat_capacity(level, adding);
-    (both / 2, both - both / 2)
+    let budget = flat_capacity(level, adding);
+    (budget / 2, budget - budget / 2)
 }
 
 /// Converts changes to operations, nested as needed. One place on the top level stays free.

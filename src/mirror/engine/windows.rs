@@ -28,9 +28,10 @@ use std::collections::VecDeque;
 
 use super::assembler::Response;
 
-/// Revisions that a watcher gets in one round, without the last one of the window before; a window is never shorter.
+/// Revisions that a watcher gets in one round, without the last one of the window before. By default no window is
+/// shorter.
 const REVISIONS_PER_ROUND: i64 = 999;
-/// Several windows are used if at least this many lie ahead.
+/// Several windows are used if the history that lies ahead is at least this many windows long.
 const MIN_WINDOWS_AHEAD: i64 = 4;
 /// How many times longer a window can be if few of its revisions change mirrored keys.
 const MAX_WINDOW_GROWTH: i64 = 64;
@@ -103,8 +104,8 @@ impl Window {
         self.whole >= self.end
     }
 
-    /// Records the progress, and drops events outside of the window. Returns the number of revisions and bytes of a
-    /// batch that is complete.
+    /// Records the progress, and drops events outside of the window. Returns the number of revisions and bytes of etcd's
+    /// batch, once its last fragment has arrived.
     fn trim(&mut self, response: &mut Response) -> Option<(i64, usize)> {
         response.events.retain(|event| event.revision >= self.from);
         let Some(last) = response.events.last().map(|event| event.revision) else {
@@ -117,14 +118,14 @@ impl Window {
         self.batch.1 += size_in_bytes(response);
         self.begun = self.begun.max(last);
         self.whole = self.whole.max(if response.fragment { last - 1 } else { last });
-        let is_over = !response.fragment;
-        self.fresh &= !is_over && !self.is_whole();
+        let is_last_fragment = !response.fragment;
+        self.fresh &= !is_last_fragment && !self.is_whole();
         if last > self.end {
             response.events.retain(|event| event.revision <= self.end);
             response.fragment = false;
         }
         let (before, bytes) = self.batch;
-        is_over.then_some((last - before, bytes))
+        is_last_fragment.then_some((last - before, bytes))
     }
 }
 
@@ -267,10 +268,11 @@ impl Windows {
     /// they contain. The very first window is an exception: its events arrive 0.1 s later, together with those of the
     /// others.
     fn needs_more_windows(&self) -> bool {
-        let far = |window: &Window| self.head - window.whole >= MIN_WINDOWS_AHEAD * self.length;
+        let is_far_behind = |window: &Window| self.head - window.whole >= MIN_WINDOWS_AHEAD * self.length;
         let several = self.open.len() > 1;
-        let begins = self.opened == 1 && self.announced;
-        (several || self.open.iter().all(far)) && (begins || self.open.iter().all(|window| !window.fresh))
+        let is_first_window = self.opened == 1 && self.announced;
+        (several || self.open.iter().all(is_far_behind))
+            && (is_first_window || self.open.iter().all(|window| !window.fresh))
     }
 
     /// Gives the last window an end and opens another one after it, as long as that pays off.

@@ -1,5 +1,5 @@
-//! The mirror's own keys in etcd: `checkpoint`, `owner` and `site` under `/__quorate/mirror/<id>/`, and the key
-//! `claims` beside these directories, which all mirrors share. Each value is one line of JSON.
+//! The mirror's own keys in etcd: `checkpoint`, `owner`, `site`, `opening` and `refused` under `/__quorate/mirror/<id>/`,
+//! and the key `claims` beside these directories, which all mirrors share. Each value is one line of JSON.
 //!
 //! The checkpoint is written in the transaction that writes the data, so a target that is restored from a backup has
 //! the checkpoint of its data. The value ends with a checksum: the mirror does not continue from an edited checkpoint.
@@ -82,7 +82,7 @@ pub struct Scan {
     pub written: Vec<i64>,
     /// The checkpoint's counter when the scan began: an approval applies to this scan only.
     pub began: u64,
-    /// Number of keys that the scan has deleted.
+    /// Number of keys that the scan has deleted in the parts that the mirror owns.
     pub deleted: u64,
     /// Whether a user has approved the scan's deletes.
     pub approved: bool,
@@ -126,7 +126,7 @@ pub(crate) const FIRST_TERM: u64 = 1;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SiteRecord {
-    /// Increases with every switchover.
+    /// Increases with every switchover, failover and realignment.
     pub term: u64,
     /// Whether the site is active or follows.
     pub role: SiteRole,
@@ -159,7 +159,8 @@ impl SiteRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Opening {
     pub term: u64,
-    /// The revision to which the site must first be raised and compacted.
+    /// The revision to which the site must first be raised and compacted; 0 if only its lock queues must be put in order
+    /// first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub above: Option<i64>,
 }
@@ -224,7 +225,7 @@ pub enum Unreadable {
 }
 
 /// Separates the value from its checksum.
-const SUM: &str = ",\"sum\":\"";
+const SUM_SEPARATOR: &str = ",\"sum\":\"";
 /// Hex digits of the checksum: four bytes are enough to detect edits by hand.
 const SUM_DIGITS: usize = 8;
 
@@ -243,13 +244,13 @@ impl Checkpoint {
     fn with_sum(&self, padding: &str) -> Vec<u8> {
         let json = to_json(self);
         let body = format!("{}{padding}", json.strip_suffix('}').unwrap_or(&json));
-        format!("{body}{SUM}{}\"}}", short_digest(&body, SUM_DIGITS)).into_bytes()
+        format!("{body}{SUM_SEPARATOR}{}\"}}", short_digest(&body, SUM_DIGITS)).into_bytes()
     }
 
     /// Parses a stored value.
     pub fn parse(value: &[u8]) -> Result<Self, Unreadable> {
         let text = std::str::from_utf8(value).map_err(|_| Unreadable::Form("it is not UTF-8".to_owned()))?;
-        let (body, sum) = text.rsplit_once(SUM).ok_or(Unreadable::Sum)?;
+        let (body, sum) = text.rsplit_once(SUM_SEPARATOR).ok_or(Unreadable::Sum)?;
         if sum.strip_suffix("\"}") != Some(&short_digest(body, SUM_DIGITS)) {
             return Err(Unreadable::Sum);
         }

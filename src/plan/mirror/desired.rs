@@ -38,7 +38,8 @@ pub struct Desired {
     pub verify_every: Option<Duration>,
     /// Maximum age of the target's state.
     pub lag_objective: Duration,
-    /// How the user keeps writers out during a switch; `None` if the user does not.
+    /// The user's confirmation that the writers are stopped for a switch; `None` without one. A fence of roles is not
+    /// here.
     pub writers: Option<Fence>,
     /// Whether `spec.fence` was only left behind by `mirror switch --writers-stopped` of 0.1.0 (format 1).
     pub fence_is_left_over: bool,
@@ -83,7 +84,7 @@ impl Desired {
         }
         let interval = parse_duration(&spec.verify.interval).unwrap_or(FALLBACK_VERIFY_INTERVAL);
         let lag_objective = parse_duration(&spec.lag_objective.time).unwrap_or(FALLBACK_LAG_OBJECTIVE);
-        let asked = |annotation: &str| object.annotations().get(annotation).cloned();
+        let requested = |annotation: &str| object.annotations().get(annotation).cloned();
         Ok(Self {
             namespace: object.namespace().unwrap_or_default(),
             name: object.name_any(),
@@ -108,7 +109,7 @@ impl Desired {
                 Some(ActiveSite { site: status.source.clone()?, term: u64::try_from(status.term?).ok()? })
             }),
             done: finished_requests(object),
-            requests: Requests { verify: asked(names::VERIFY), resync: asked(names::RESYNC) },
+            requests: Requests { verify: requested(names::VERIFY), resync: requested(names::RESYNC) },
             deleting: object.metadata.deletion_timestamp.is_some(),
             installation: installation.clone(),
             spec,
@@ -118,9 +119,13 @@ impl Desired {
     /// The requests that a restarted agent must not repeat.
     pub(crate) fn done_requests(&self) -> Requests {
         let RequestsDone { verify, resync, .. } = self.done.clone();
-        let same =
-            |done: Option<String>, asked: &Option<String>| done.filter(|done| Some(done) == asked.as_ref());
-        Requests { verify: same(verify, &self.requests.verify), resync: same(resync, &self.requests.resync) }
+        let if_still_requested = |done: Option<String>, requested: &Option<String>| {
+            done.filter(|done| Some(done) == requested.as_ref())
+        };
+        Requests {
+            verify: if_still_requested(verify, &self.requests.verify),
+            resync: if_still_requested(resync, &self.requests.resync),
+        }
     }
 
     /// The other of the two sites.
@@ -144,12 +149,12 @@ pub(super) fn invalid_duration(spec: &EtcdMirrorSpec) -> Option<InvalidSpec> {
 /// count as done.
 fn finished_requests(object: &EtcdMirror) -> RequestsDone {
     let status = object.status.clone().unwrap_or_default();
-    let asked = |annotation: &str| {
+    let requested = |annotation: &str| {
         if status.term.is_some() { object.annotations().get(annotation).cloned() } else { None }
     };
     let done = status.requests_done.clone().unwrap_or_else(|| RequestsDone {
-        verify: asked(names::VERIFY),
-        resync: asked(names::RESYNC),
+        verify: requested(names::VERIFY),
+        resync: requested(names::RESYNC),
         ..RequestsDone::default()
     });
     RequestsDone { committed: committed_override(object).or(done.committed), ..done }

@@ -29,8 +29,8 @@ pub fn status(agent: &AgentStatus, now: Timestamp) -> EtcdMirrorStatus {
     };
     status.ignored = agent.ignored.iter().map(pattern).collect();
     let stalled = stalled_condition(agent);
-    let stands = stalled.is_some() && !agent.phase.copies();
-    status.phase = Some(if stands { "Stalled" } else { phase_name(agent.phase) }.to_owned());
+    let is_stalled = stalled.is_some() && !agent.phase.copies();
+    status.phase = Some(if is_stalled { "Stalled" } else { phase_name(agent.phase) }.to_owned());
     let statements: Vec<Statement> =
         [stalled, Some(ready_or_paused(agent)), mismatch_condition(agent), switchover_condition(agent)]
             .into_iter()

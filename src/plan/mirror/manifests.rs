@@ -60,25 +60,25 @@ pub fn deployment(desired: &Desired, mounts: &[Mount], replicas: i32) -> Value {
 
 fn agent_pod(desired: &Desired, mounts: &[Mount]) -> PodManifest {
     let template = desired.spec.agent.pod_template.clone().unwrap_or_default();
-    let file =
+    let config_volume =
         ConfigMapVolumeSource { name: names::agent(&desired.name), ..ConfigMapVolumeSource::default() };
-    let file = Volume { config_map: Some(file), ..volume_without_source("config") };
+    let config_volume = Volume { config_map: Some(config_volume), ..volume_without_source("config") };
     let secrets = mounts.iter().map(|mount| secret_volume(&mount.volume, &mount.secret));
-    let general = base::of_installation(&desired.installation);
+    let defaults = base::of_installation(&desired.installation);
     let spec = PodSpec {
         termination_grace_period_seconds: Some(GRACE_SECONDS),
         containers: vec![agent_container(desired, mounts)],
-        volumes: Some(std::iter::once(file).chain(secrets).collect()),
+        volumes: Some(std::iter::once(config_volume).chain(secrets).collect()),
         node_selector: Some(template.node_selector),
         tolerations: non_empty(&template.tolerations),
-        image_pull_secrets: non_empty(&template.image_pull_secrets).or(general.image_pull_secrets),
+        image_pull_secrets: non_empty(&template.image_pull_secrets).or(defaults.image_pull_secrets),
         priority_class_name: template.priority_class_name,
-        ..general
+        ..defaults
     };
-    let user = template.metadata.unwrap_or_default();
+    let user_metadata = template.metadata.unwrap_or_default();
     let metadata = ObjectMeta {
-        labels: Some(user.labels),
-        annotations: non_empty(&user.annotations),
+        labels: Some(user_metadata.labels),
+        annotations: non_empty(&user_metadata.annotations),
         ..ObjectMeta::default()
     };
     let mut pod = PodManifest { metadata, spec: base::add_unhashed_fields(&desired.installation, spec) };
@@ -150,7 +150,8 @@ pub fn is_ours(desired: &Desired, object: &Value) -> bool {
     common::is_controlled_by(&desired.uid, object)
 }
 
-/// Whether an object belongs to a deleted EtcdMirror of the same name. Kubernetes deletes the object with it.
+/// Whether an EtcdMirror of the same name controls the object. If that is not this one, it was deleted, and Kubernetes
+/// deletes the object with it.
 pub(crate) fn is_of_namesake(desired: &Desired, object: &Value) -> bool {
     controller(object).is_some_and(|owner| {
         let is_mirror =
@@ -160,7 +161,7 @@ pub(crate) fn is_of_namesake(desired: &Desired, object: &Value) -> bool {
 }
 
 /// The apiserver's reason why a Deployment has no Pod.
-pub(crate) fn without_pod(deployment: &Value) -> Option<String> {
+pub(crate) fn why_no_pod(deployment: &Value) -> Option<String> {
     let conditions = deployment.pointer("/status/conditions").and_then(Value::as_array)?;
     let failure = conditions
         .iter()

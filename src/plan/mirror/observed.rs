@@ -20,11 +20,11 @@ use crate::tls::pem;
 /// The mirrors that have this EtcdCluster as a site, as a list for users.
 pub fn using(mirrors: &[EtcdMirror], namespace: &str, cluster: &str) -> String {
     let found = mirrors.iter().filter_map(|mirror| {
-        let home = mirror.namespace()?;
+        let own_namespace = mirror.namespace()?;
         let mut clusters = mirror.spec.sites.iter().filter_map(|site| site.cluster_ref.as_ref());
         clusters
-            .any(|one| one.name == cluster && one.namespace.as_ref().unwrap_or(&home) == namespace)
-            .then(|| format!("{home}/{}", mirror.name_any()))
+            .any(|one| one.name == cluster && one.namespace.as_ref().unwrap_or(&own_namespace) == namespace)
+            .then(|| format!("{own_namespace}/{}", mirror.name_any()))
     });
     found.collect::<Vec<_>>().join(", ")
 }
@@ -151,8 +151,8 @@ pub fn consents(cluster: &EtcdCluster, namespace: &str) -> bool {
 pub fn is_agent(pod: &Pod, deployment: &str) -> bool {
     let controller = pod.owner_references().iter().find(|owner| owner.controller == Some(true));
     controller.is_none_or(|owner| {
-        let of = owner.name.rsplit_once('-').map(|(deployment, _)| deployment);
-        owner.kind == "ReplicaSet" && of == Some(deployment)
+        let owning_deployment = owner.name.rsplit_once('-').map(|(deployment, _)| deployment);
+        owner.kind == "ReplicaSet" && owning_deployment == Some(deployment)
     })
 }
 
@@ -257,7 +257,7 @@ impl MirrorOutline {
         let namespace = object.namespace().unwrap_or_default();
         let seen = object.status.clone().unwrap_or_default().sites;
         let id_of = |site: &str| seen.iter().find(|seen| seen.name == site)?.cluster_id.clone();
-        let place = |site: &MirrorSite| SiteEtcd {
+        let site_etcd = |site: &MirrorSite| SiteEtcd {
             site: site.name.clone(),
             cluster: site.cluster_ref.as_ref().map(|cluster| {
                 (cluster.namespace.clone().unwrap_or_else(|| namespace.clone()), cluster.name.clone())
@@ -266,7 +266,7 @@ impl MirrorOutline {
             cluster_id: id_of(&site.name),
         };
         Self {
-            sites: object.spec.sites.iter().map(place).collect(),
+            sites: object.spec.sites.iter().map(site_etcd).collect(),
             name: object.name_any(),
             created: object.creation_timestamp().map(|time| time.0),
             id: object.spec.id.clone(),
@@ -277,7 +277,7 @@ impl MirrorOutline {
         }
     }
 
-    /// Whether an EtcdMirror copies, or will. A stopped one does not conflict with others.
+    /// Whether an EtcdMirror counts for conflicts with others: it is neither stopped nor being deleted.
     pub fn counts(object: &EtcdMirror) -> bool {
         object.metadata.deletion_timestamp.is_none() && object.spec.state != MirrorState::Stopped
     }

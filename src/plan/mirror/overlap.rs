@@ -20,23 +20,23 @@ pub(crate) struct Conflict {
 /// A key prefix in a cluster.
 #[derive(Clone, Debug, PartialEq)]
 struct Range<'a> {
-    place: &'a SiteEtcd,
+    etcd: &'a SiteEtcd,
     prefix: String,
 }
 
-/// The reason why `pair` must not run together with `others`, if there is one.
-pub(crate) fn conflict(pair: &MirrorOutline, others: &[MirrorOutline]) -> Option<Conflict> {
+/// The reason why `mirror` must not run together with `others`, if there is one.
+pub(crate) fn conflict(mirror: &MirrorOutline, others: &[MirrorOutline]) -> Option<Conflict> {
     let older: Vec<&MirrorOutline> =
-        others.iter().filter(|other| is_older(other, pair) && !is_twin(other, pair)).collect();
-    same_cluster(pair)
-        .or_else(|| find_older_claim(pair, &older))
-        .or_else(|| same_id(pair, &older))
-        .or_else(|| replication_loop(pair, &older))
+        others.iter().filter(|other| is_older(other, mirror) && !is_twin(other, mirror)).collect();
+    same_cluster(mirror)
+        .or_else(|| find_older_claim(mirror, &older))
+        .or_else(|| same_id(mirror, &older))
+        .or_else(|| replication_loop(mirror, &older))
 }
 
-fn same_cluster(pair: &MirrorOutline) -> Option<Conflict> {
-    let [first, second] = pair.sites.as_slice() else { return None };
-    is_same(first, second).then(|| Conflict {
+fn same_cluster(mirror: &MirrorOutline) -> Option<Conflict> {
+    let [first, second] = mirror.sites.as_slice() else { return None };
+    is_same_etcd(first, second).then(|| Conflict {
         reason: Reason::SameCluster,
         message: format!(
             "The sites {} and {} are the same etcd cluster, which cannot follow itself. Nothing is copied. Change one \
@@ -47,14 +47,14 @@ fn same_cluster(pair: &MirrorOutline) -> Option<Conflict> {
 }
 
 /// An older mirror writes to the same range.
-fn find_older_claim(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
-    let at_odds = |other: &&&MirrorOutline| {
+fn find_older_claim(mirror: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
+    let writes_same_range = |other: &&&MirrorOutline| {
         let theirs: Vec<(Range, Range)> = mapped_ranges(other);
-        mapped_ranges(pair)
+        mapped_ranges(mirror)
             .iter()
             .any(|(_, ours)| theirs.iter().any(|(_, theirs)| ranges_overlap(ours, theirs)))
     };
-    let other = older.iter().find(at_odds)?;
+    let other = older.iter().find(writes_same_range)?;
     Some(Conflict {
         reason: Reason::ClaimOverlaps,
         message: format!(
@@ -66,27 +66,28 @@ fn find_older_claim(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Co
 }
 
 /// An older mirror has the same ID and target: their agents would use one checkpoint, and stop each other without end.
-fn same_id(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
-    let target = |pair: &MirrorOutline| pair.sites.iter().find(|place| place.site != pair.active).cloned();
-    let ours = target(pair)?;
-    let shares = |other: &&&MirrorOutline| {
-        other.id == pair.id && target(other).is_some_and(|theirs| is_same(&ours, &theirs))
+fn same_id(mirror: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
+    let target =
+        |mirror: &MirrorOutline| mirror.sites.iter().find(|etcd| etcd.site != mirror.active).cloned();
+    let ours = target(mirror)?;
+    let shares_checkpoint = |other: &&&MirrorOutline| {
+        other.id == mirror.id && target(other).is_some_and(|theirs| is_same_etcd(&ours, &theirs))
     };
-    let other = older.iter().find(shares)?;
+    let other = older.iter().find(shares_checkpoint)?;
     Some(Conflict {
         reason: Reason::ClaimOverlaps,
         message: format!(
             "The EtcdMirror {}/{}, which is older, has the same target and the same spec.id {}, by which the checkpoint is \
              stored there. Nothing is copied. Create this one again with another spec.id.",
-            other.namespace, other.name, pair.id
+            other.namespace, other.name, mirror.id
         ),
     })
 }
 
 /// Older mirrors copy the keys that this one writes back to where this one reads. So only the youngest mirror of a loop is
 /// refused.
-fn replication_loop(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
-    for (source, target) in mapped_ranges(pair) {
+fn replication_loop(mirror: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
+    for (source, target) in mapped_ranges(mirror) {
         let mut path: Vec<&MirrorOutline> = Vec::new();
         if leads_back(&source, &target, older, &mut path) {
             let names: Vec<String> =
@@ -130,54 +131,51 @@ fn leads_back<'a>(
 }
 
 /// Source range and target range of each mapping.
-fn mapped_ranges(pair: &MirrorOutline) -> Vec<(Range<'_>, Range<'_>)> {
-    let source = pair.sites.iter().find(|place| place.site == pair.active);
-    let target = pair.sites.iter().find(|place| place.site != pair.active);
+fn mapped_ranges(mirror: &MirrorOutline) -> Vec<(Range<'_>, Range<'_>)> {
+    let source = mirror.sites.iter().find(|etcd| etcd.site == mirror.active);
+    let target = mirror.sites.iter().find(|etcd| etcd.site != mirror.active);
     let (Some(source), Some(target)) = (source, target) else { return Vec::new() };
-    if pair.mappings.is_empty() {
-        let whole = |place| Range { place, prefix: String::new() };
+    if mirror.mappings.is_empty() {
+        let whole = |etcd| Range { etcd, prefix: String::new() };
         return vec![(whole(source), whole(target))];
     }
-    let mappings = pair.mappings.iter().filter_map(|prefixes| {
-        let range = |place: &'_ SiteEtcd| prefixes.get(&place.site).cloned();
-        Some((
-            Range { place: source, prefix: range(source)? },
-            Range { place: target, prefix: range(target)? },
-        ))
+    let mappings = mirror.mappings.iter().filter_map(|prefixes| {
+        let range = |etcd: &'_ SiteEtcd| prefixes.get(&etcd.site).cloned();
+        Some((Range { etcd: source, prefix: range(source)? }, Range { etcd: target, prefix: range(target)? }))
     });
     mappings.collect()
 }
 
 /// The range that the keys of `range` are copied to by this mapping; `None` if they are not copied.
 fn target_range<'a>(range: &Range, source: &Range, target: &Range<'a>) -> Option<Range<'a>> {
-    if !is_same(range.place, source.place) {
+    if !is_same_etcd(range.etcd, source.etcd) {
         return None;
     }
     let inside = range.prefix.strip_prefix(&source.prefix);
     let whole = source.prefix.starts_with(&range.prefix).then_some("");
     let rest = inside.or(whole)?;
-    Some(Range { place: target.place, prefix: format!("{}{rest}", target.prefix) })
+    Some(Range { etcd: target.etcd, prefix: format!("{}{rest}", target.prefix) })
 }
 
 fn ranges_overlap(one: &Range, other: &Range) -> bool {
-    is_same(one.place, other.place)
+    is_same_etcd(one.etcd, other.etcd)
         && (one.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&one.prefix))
 }
 
 /// Whether two sites are the same etcd. Equal cluster IDs prove it; without them the references or endpoints are
 /// compared.
-fn is_same(one: &SiteEtcd, other: &SiteEtcd) -> bool {
+fn is_same_etcd(one: &SiteEtcd, other: &SiteEtcd) -> bool {
     if let (Some(one), Some(other)) = (&one.cluster_id, &other.cluster_id) {
         return one == other;
     }
-    let named = one.cluster.is_some() && one.cluster == other.cluster;
-    named || one.endpoints.intersection(&other.endpoints).next().is_some()
+    let same_reference = one.cluster.is_some() && one.cluster == other.cluster;
+    same_reference || one.endpoints.intersection(&other.endpoints).next().is_some()
 }
 
 /// Whether two EtcdMirrors are the declarations of one pair.
 fn is_twin(one: &MirrorOutline, other: &MirrorOutline) -> bool {
-    let declares = |pair: &MirrorOutline, other: &MirrorOutline| {
-        pair.agent_site.as_ref().is_some_and(|site| other.sites.iter().any(|place| place.site == *site))
+    let declares = |mirror: &MirrorOutline, other: &MirrorOutline| {
+        mirror.agent_site.as_ref().is_some_and(|site| other.sites.iter().any(|place| place.site == *site))
     };
     one.id == other.id && one.agent_site != other.agent_site && declares(one, other) && declares(other, one)
 }

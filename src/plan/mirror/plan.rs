@@ -126,15 +126,15 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
         return plan;
     }
     let mut inputs = Vec::new();
-    let mut gone = None;
+    let mut left_out = None;
     let mut lacks_consent = false;
     for site in &desired.sites {
         match site_input(desired, observed, site) {
             Ok(input) => inputs.push(input),
             Err(finding) if is_dispensable(desired, observed, &site.name) => {
                 plan.findings.push(finding.of_site_given_up());
-                inputs.push(Input::gone(site));
-                gone = Some(site);
+                inputs.push(SiteInput::without_endpoints(site));
+                left_out = Some(site);
             }
             Err(finding) => {
                 lacks_consent |= finding.reason == Reason::ConsentMissing;
@@ -143,16 +143,17 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
         }
     }
     plan.findings.extend(desired.reverted_to.as_ref().map(|old| reverted_finding(desired, old)));
-    let fence = plan_fence(desired, observed, gone, &mut plan.findings);
+    let fence = plan_fence(desired, observed, left_out, &mut plan.findings);
     let conflict = conflict(&desired.pair, &observed.others);
-    let refused = conflict.is_some() || lacks_consent;
+    let may_not_run = conflict.is_some() || lacks_consent;
     plan.findings.extend(conflict.map(|conflict| MirrorFinding::stalled(conflict.reason, conflict.message)));
     let active = active(desired, observed, before);
     let agent = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok());
     // The other declaration of a pair may have switched the sites, so only the agent knows which one is active.
-    let is_known = desired.spec.agent.site.is_none() || agent.is_some_and(|agent| agent.term.is_some());
+    let is_active_site_known =
+        desired.spec.agent.site.is_none() || agent.is_some_and(|agent| agent.term.is_some());
     let input = inputs.iter().find(|input| input.site.name == active && !input.service.is_empty());
-    if is_known && let Some(input) = input {
+    if is_active_site_known && let Some(input) = input {
         let is_withdrawn = agent.is_some_and(|agent| agent.withdrawn);
         let input = if is_withdrawn { None } else { Some(input) };
         ensure_object(desired, observed, &mut plan, ObjectKind::ConfigMap, active_map(desired, input));
@@ -162,11 +163,12 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
             empty_secret_copy(desired, observed, &mut plan, site);
         }
     }
-    if refused || desired.spec.state == MirrorState::Stopped {
+    if may_not_run || desired.spec.state == MirrorState::Stopped {
         stop_agent(desired, observed, &mut plan);
         return sort_findings(plan);
     }
-    let (Ok([first, second]), Some((fence, root_mounts))) = (<[Input; 2]>::try_from(inputs), fence) else {
+    let (Ok([first, second]), Some((fence, root_mounts))) = (<[SiteInput; 2]>::try_from(inputs), fence)
+    else {
         // The agent would keep its old file, and with it the site that was given up and has withdrawn its consent.
         if observed.clusters.values().any(|seen| *seen == ClusterSeen::NoConsent) {
             stop_agent(desired, observed, &mut plan);
@@ -189,8 +191,8 @@ fn is_dispensable(desired: &Desired, observed: &Observed, site: &str) -> bool {
     // A running agent keeps the Secrets that it has mounted. Removing a site that still answers would hide that the site is not
     // lost, or would stop the copying long after a failover, because `givesUp` may stay in the spec.
     let Some(Ok(agent)) = &observed.answer else { return true };
-    let answers = agent.sites.iter().any(|seen| seen.name == site && seen.reachable);
-    !answers || agent.failover.as_ref().is_some_and(|failover| failover.site == site)
+    let is_reachable = agent.sites.iter().any(|seen| seen.name == site && seen.reachable);
+    !is_reachable || agent.failover.as_ref().is_some_and(|failover| failover.site == site)
 }
 
 fn reverted_finding(desired: &Desired, old: &str) -> MirrorFinding {
@@ -212,14 +214,14 @@ fn sort_findings(mut plan: Plan) -> Plan {
 /// the spec.
 pub fn active(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -> String {
     let reported = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok()?.active.clone());
-    let known = |name: &String| desired.sites.iter().any(|site| site.name == *name);
+    let is_in_spec = |name: &String| desired.sites.iter().any(|site| site.name == *name);
     // Only an agent reports a term. Without a term, `before.source` is only a copy of the spec.
     let last_reported = if before.term.is_some() { before.source.clone() } else { None };
-    reported.or(last_reported).filter(known).unwrap_or_else(|| desired.spec.active.clone())
+    reported.or(last_reported).filter(is_in_spec).unwrap_or_else(|| desired.spec.active.clone())
 }
 
 /// What an agent needs for a site.
-struct Input {
+struct SiteInput {
     site: Site,
     mounts: Vec<Mount>,
     /// Name and content of a Secret to copy into this namespace.
@@ -232,9 +234,9 @@ struct Input {
     secret: Option<String>,
 }
 
-impl Input {
+impl SiteInput {
     /// The input for a lost site: it has no endpoints, so it never answers.
-    fn gone(site: &MirrorSite) -> Self {
+    fn without_endpoints(site: &MirrorSite) -> Self {
         let name = site.name.clone();
         let credentials = CredentialFiles::default();
         let site = Site { name, endpoints: Vec::new(), credentials, client_role: None };
@@ -258,13 +260,13 @@ fn client_role(desired: &Desired, site: &MirrorSite) -> Option<String> {
     Some(names::client_certificate(&cluster.name))
 }
 
-fn site_input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<Input, MirrorFinding> {
+fn site_input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<SiteInput, MirrorFinding> {
     match (&site.external, &site.cluster_ref) {
         (Some(external), _) => {
             let tls = checked_secret(observed, site, external.tls_secret_ref.as_ref(), check_tls)?;
             let auth = checked_secret(observed, site, external.auth_secret_ref.as_ref(), check_auth)?;
             let (credentials, mounts) = credential_mounts("site", &site.name, tls, auth);
-            Ok(Input {
+            Ok(SiteInput {
                 site: Site {
                     name: site.name.clone(),
                     endpoints: external.endpoints.clone(),
@@ -343,10 +345,14 @@ fn waits_for_certificate(cluster: &Cluster) -> Option<MirrorFinding> {
 }
 
 /// Every voter has its own endpoint: a request to one member must not be answered by another, which may be behind.
-fn cluster_input(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result<Input, MirrorFinding> {
+fn cluster_input(
+    desired: &Desired,
+    site: &MirrorSite,
+    cluster: &Cluster,
+) -> Result<SiteInput, MirrorFinding> {
     let Cluster { namespace, name, members, tls, client, .. } = cluster;
     let address = |member: &String| url(*tls, &names::address(namespace, name, member), CLIENT_PORT);
-    let here = *namespace == desired.namespace;
+    let is_in_own_namespace = *namespace == desired.namespace;
     let mut copy = None;
     let secret = match client {
         None if *tls => {
@@ -363,16 +369,16 @@ fn cluster_input(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Res
                 waits_for_certificate(cluster).unwrap_or_else(|| missing_secret_finding(secret, &site.name))
             })?;
             check_tls(secret, &site.name, fields)?;
-            let copied = names::site_secret(&desired.name, &site.name);
-            if !here {
-                copy = Some((copied.clone(), fields.clone()));
+            let copy_name = names::site_secret(&desired.name, &site.name);
+            if !is_in_own_namespace {
+                copy = Some((copy_name.clone(), fields.clone()));
             }
-            Some((if here { secret.clone() } else { copied }, fields))
+            Some((if is_in_own_namespace { secret.clone() } else { copy_name }, fields))
         }
     };
     let tls_secret = secret.as_ref().map(|(name, fields)| (name.as_str(), *fields));
     let (credentials, mounts) = credential_mounts("site", &site.name, tls_secret, None);
-    Ok(Input {
+    Ok(SiteInput {
         site: Site {
             name: site.name.clone(),
             endpoints: members.iter().map(address).collect(),
@@ -460,28 +466,29 @@ fn credential_mounts(
     let file =
         |mount: &Option<Mount>, name: &str| mount.as_ref().map(|mount| format!("{}/{name}", mount.folder));
     let has_certificate = tls.is_some_and(|(_, fields)| fields.has("tls.crt"));
-    let pair = if has_certificate { tls_mount.clone() } else { None };
+    let certificate_mount = if has_certificate { tls_mount.clone() } else { None };
     let credentials = CredentialFiles {
         authority_file: file(&tls_mount, "ca.crt"),
-        certificate_file: file(&pair, "tls.crt"),
-        key_file: file(&pair, "tls.key"),
+        certificate_file: file(&certificate_mount, "tls.crt"),
+        key_file: file(&certificate_mount, "tls.key"),
         user_file: file(&auth_mount, "username"),
         password_file: file(&auth_mount, "password"),
     };
     (credentials, [tls_mount, auth_mount].into_iter().flatten().collect())
 }
 
-/// The fence, and the Secrets to mount for it; `None` if something is missing. The site `gone` is left out.
+/// The fence, if there is one, and the Secrets to mount for it; `None` if something is missing. Root's credentials at the
+/// site `left_out` are not needed.
 fn plan_fence(
     desired: &Desired,
     observed: &Observed,
-    gone: Option<&MirrorSite>,
+    left_out: Option<&MirrorSite>,
     findings: &mut Vec<MirrorFinding>,
 ) -> Option<(Option<Fence>, Vec<Mount>)> {
     let Some(fence) = desired.spec.fence.as_ref().filter(|fence| fence.mode == FenceMode::Roles) else {
         return Some((desired.writers.clone(), Vec::new()));
     };
-    let mut sites: Vec<&MirrorSite> = desired.sites.iter().filter(|site| Some(*site) != gone).collect();
+    let mut sites: Vec<&MirrorSite> = desired.sites.iter().filter(|site| Some(*site) != left_out).collect();
     // The volumes are in the order of `fence.root`. Another order would restart the agent.
     sites.sort_by_key(|site| fence.root.iter().position(|root| root.site == site.name).unwrap_or(usize::MAX));
     let mut root = BTreeMap::new();
@@ -489,9 +496,9 @@ fn plan_fence(
     let mut is_complete = true;
     for site in sites {
         match root_credentials(desired, observed, site) {
-            Ok(Some((credentials, more))) => {
+            Ok(Some((credentials, site_mounts))) => {
                 root.insert(site.name.clone(), credentials);
-                mounts.extend(more);
+                mounts.extend(site_mounts);
             }
             Ok(None) => is_complete = false,
             Err(finding) if is_dispensable(desired, observed, &site.name) => {
@@ -529,12 +536,13 @@ fn root_credentials(
     Ok(Some(credential_mounts("fence", &site.name, tls, auth)))
 }
 
-/// Updates the configuration file and the Deployment.
+/// Plans the copies of Secrets, the configuration file and the Deployment. Stops the agent instead if the name of one of
+/// the first two is taken.
 fn run_agent(
     desired: &Desired,
     observed: &Observed,
     plan: &mut Plan,
-    inputs: [Input; 2],
+    inputs: [SiteInput; 2],
     fence: Option<Fence>,
     root_mounts: Vec<Mount>,
 ) {
@@ -566,13 +574,13 @@ fn notify_kubelet(observed: &Observed, plan: &mut Plan, config: &AgentConfig) {
     let answer = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok());
     let uses_older_file = answer.is_some_and(|agent| agent.fingerprint != config.fingerprint);
     let digest = config.digest();
-    let reported = pod.config.clone().unwrap_or_default();
+    let annotated = pod.config.clone().unwrap_or_default();
     let file = match uses_older_file {
         true => format!("{digest}-{}", observed.now.as_second() / KUBELET_NOTIFY_INTERVAL_SECONDS),
-        false if reported.starts_with(&digest) => return,
+        false if annotated.starts_with(&digest) => return,
         false => digest,
     };
-    if reported != file {
+    if annotated != file {
         plan.ensure.push(MirrorWrite::Touch { pod: name.clone(), uid: pod.uid.clone(), file });
     }
 }
@@ -623,8 +631,8 @@ fn ensure_object(
 ) -> bool {
     let name = name_of(&manifest);
     let found = observed.children.get(&(kind, name.clone()));
-    if let Some(others) = found.filter(|found| !is_ours(desired, found)) {
-        plan.findings.push(name_taken_finding(desired, kind, &name, others));
+    if let Some(foreign) = found.filter(|found| !is_ours(desired, found)) {
+        plan.findings.push(name_taken_finding(desired, kind, &name, foreign));
         return false;
     }
     if found.is_none_or(|found| !is_as_sealed(&manifest, found)) {
@@ -649,7 +657,7 @@ fn name_taken_finding(desired: &Desired, kind: ObjectKind, name: &str, found: &V
 }
 
 /// The ConfigMap with the endpoints that applications write to. Its values are empty if they must write nowhere.
-fn active_map(desired: &Desired, input: Option<&Input>) -> Value {
+fn active_map(desired: &Desired, input: Option<&SiteInput>) -> Value {
     let endpoints = input.map(|input| input.service.join(",")).unwrap_or_default();
     let mut data = vec![
         ("site", input.map(|input| input.site.name.clone()).unwrap_or_default()),
@@ -664,7 +672,7 @@ fn active_map(desired: &Desired, input: Option<&Input>) -> Value {
 /// The agent's configuration file.
 fn build_agent_config(desired: &Desired, sites: [Site; 2], fence: Option<Fence>) -> AgentConfig {
     let spec = &desired.spec;
-    let positive = |number: Option<i64>| number.and_then(|number| u64::try_from(number).ok());
+    let to_unsigned = |number: Option<i64>| number.and_then(|number| u64::try_from(number).ok());
     let limits = spec.limits.unwrap_or_default();
     let config = AgentConfig {
         fingerprint: String::new(),
@@ -706,8 +714,8 @@ fn build_agent_config(desired: &Desired, sites: [Site; 2], fence: Option<Fence>)
         },
         verify: desired.verify_every.map(|every| Verify { every_seconds: every.as_secs() }),
         limits: RateLimits {
-            keys_per_second: positive(limits.keys_per_second),
-            bytes_per_second: positive(limits.bytes_per_second),
+            keys_per_second: to_unsigned(limits.keys_per_second),
+            bytes_per_second: to_unsigned(limits.bytes_per_second),
         },
         fence,
         requests: desired.requests.clone(),
@@ -722,7 +730,7 @@ fn agent_findings(desired: &Desired, observed: &Observed, plan: &mut Plan) {
         return;
     }
     let agent = observed.children.get(&(ObjectKind::Deployment, names::agent(&desired.name)));
-    if let Some(why) = agent.filter(|agent| is_ours(desired, agent)).and_then(manifests::without_pod) {
+    if let Some(why) = agent.filter(|agent| is_ours(desired, agent)).and_then(manifests::why_no_pod) {
         let message = format!(
             "The agent's Pod cannot be created: {why}. Kubernetes keeps retrying. Remove the cause, such as a quota or an \
              admission policy, or change spec.agent."

@@ -26,24 +26,24 @@ pub(super) fn switchover_condition(
 ) -> Statement {
     let statement =
         |status, reason, message: String| Statement { type_: SWITCHOVER_READY, status, reason, message };
-    let not =
+    let not_ready =
         |reason, why: &str| statement(false, reason, format!("A switchover would not succeed now: {why}"));
-    let Some(ready) = ready else { return not(Reason::PausedByUser, "spec.state is not Running.") };
+    let Some(ready) = ready else { return not_ready(Reason::PausedByUser, "spec.state is not Running.") };
     let Some(agent) = agent.filter(|agent| ready.status && agent.phase == AgentPhase::Streaming) else {
-        return not(ready.reason, "the mirror is not Ready.");
+        return not_ready(ready.reason, "the mirror is not Ready.");
     };
     if let Some(problem) =
         agent.problem.as_ref().filter(|problem| problem.reason != ProblemReason::FenceMissing)
     {
-        return not(api_reason(problem.reason), "see the condition Stalled.");
+        return not_ready(api_reason(problem.reason), "see the condition Stalled.");
     }
     if agent.verification.as_ref().is_some_and(|last| last.mismatched() > 0) {
-        return not(Reason::MismatchFound, "the sites differed when they were last compared.");
+        return not_ready(Reason::MismatchFound, "the sites differed when they were last compared.");
     }
     let Some(readiness) = &agent.readiness else {
         return statement(false, Reason::AgentStarting, "The agent has not checked that yet.".to_owned());
     };
-    let revisions = match desired.spec.revisions {
+    let revisions_note = match desired.spec.revisions {
         Revisions::Rising => "",
         Revisions::Independent => {
             " The sites have unrelated revisions, so a client that resumes a watch at the other one silently misses changes: \
@@ -52,11 +52,11 @@ pub(super) fn switchover_condition(
     };
     if desired.spec.fence.is_none() || desired.fence_is_left_over {
         let why = format!(
-            "Nothing stops the writers for a switchover: set spec.fence, or use --writers-stopped.{revisions}"
+            "Nothing stops the writers for a switchover: set spec.fence, or use --writers-stopped.{revisions_note}"
         );
         return checked_by_agent(readiness, statement(false, Reason::FenceMissing, why));
     }
-    let message = format!("A change of spec.active would switch the sites.{revisions}");
+    let message = format!("A change of spec.active would switch the sites.{revisions_note}");
     checked_by_agent(readiness, statement(true, Reason::Healthy, message))
 }
 
@@ -127,10 +127,10 @@ pub(super) fn certificates_condition(desired: &Desired, observed: &Observed) -> 
         let root = roots().find(|root| root.site == site.name).and_then(|root| root.tls_secret_ref.as_ref());
         Some([site.external.as_ref()?.tls_secret_ref.as_ref(), root])
     });
-    let ends = secrets.flatten().flatten().filter_map(|secret| {
+    let expiries = secrets.flatten().flatten().filter_map(|secret| {
         Some((end_of(&observed.secrets.get(&secret.name)?.text("tls.crt")?).ok()?, &secret.name))
     });
-    let (end, secret) = ends.min()?;
+    let (end, secret) = expiries.min()?;
     let renew = "The agent then cannot reach that site. Put the renewed certificate into the Secret.";
     let (reason, message) = match end.duration_since(observed.now) {
         left if left > EXPIRY_WARNING_PERIOD => {

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use quorate_api::mirror::EtcdMirror;
 use serde_json::Value;
 
-use super::writers::{ACTIVE, COMMAND, managed_field_entries};
+use super::writers::{ACTIVE_PATH, COMMAND, managed_field_entries};
 
 /// Annotation on an EtcdMirror: the `active` that Git had when `mirror switch` overrode it, as `SITE in generation N`.
 pub const GIT_HAS: &str = "quorate.dev/git-has";
@@ -34,9 +34,9 @@ pub(crate) fn committed_override(object: &EtcdMirror) -> Option<String> {
     // A client-side apply that changes no field is not recorded as an owner.
     let file = object.annotations().get("kubectl.kubernetes.io/last-applied-configuration");
     let file = file.and_then(|text| serde_json::from_str::<Value>(text).ok());
-    let is_in_file =
+    let file_has_new =
         file.is_some_and(|file| file.pointer("/spec/active").is_some_and(|active| active != old));
-    let has_new = is_in_file || (object.spec.active != old && is_written_by_others(object));
+    let has_new = file_has_new || (object.spec.active != old && is_written_by_others(object));
     if has_new { object.annotations().get(GIT_HAS).cloned() } else { None }
 }
 
@@ -50,10 +50,11 @@ pub(crate) fn is_reverted(object: &EtcdMirror) -> bool {
         && object.spec.gives_up.as_ref().map(|gives_up| &gives_up.site) != source
 }
 
+/// Whether another client than `kubectl quorate` owns `spec.active`.
 fn is_written_by_others(object: &EtcdMirror) -> bool {
     managed_field_entries(object)
         .iter()
-        .any(|entry| entry.pointer(ACTIVE).is_some() && entry["manager"] != COMMAND)
+        .any(|entry| entry.pointer(ACTIVE_PATH).is_some() && entry["manager"] != COMMAND)
 }
 
 #[cfg(test)]

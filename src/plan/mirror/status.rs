@@ -31,8 +31,8 @@ const NO_LAG_SECONDS: f64 = 2.0;
 const DONE: &str = "Done";
 /// Maximum number of steps that are kept from agents that ended during the same switch.
 const MAX_EARLIER_STEPS: usize = 20;
-/// If less of the source's history than this is left behind the checkpoint, the next compaction may remove needed
-/// changes.
+/// If less than this fraction of the source's history is left before the checkpoint, the next compaction may remove
+/// needed changes.
 pub(crate) const SAFE_HISTORY: f64 = 0.5;
 
 /// The new status.
@@ -148,9 +148,9 @@ pub fn differs(before: &EtcdMirrorStatus, after: &EtcdMirrorStatus, now: Timesta
     let numbers = |status: &EtcdMirrorStatus| {
         (status.checkpoint, status.lag.clone(), status.synced.clone(), status.revision_gap)
     };
-    let moved = numbers(before) != numbers(after);
+    let numbers_changed = numbers(before) != numbers(after);
     let last = before.measured_at.as_ref().and_then(|time| time.parse::<Timestamp>().ok());
-    moved && last.is_none_or(|last| now.duration_since(last) >= NUMBERS_WRITE_INTERVAL)
+    numbers_changed && last.is_none_or(|last| now.duration_since(last) >= NUMBERS_WRITE_INTERVAL)
 }
 
 /// The agent's answer, whichever configuration file it uses.
@@ -163,6 +163,8 @@ fn current_agent_answer<'a>(observed: &'a Observed, plan: &Plan) -> Option<&'a A
     any_agent_answer(observed).filter(|agent| plan.fingerprint.as_ref() == Some(&agent.fingerprint))
 }
 
+/// Copies what the agent reports into the status: numbers, the offered failover, the plan, the last resync, comparison
+/// and switch, and the sites.
 pub(super) fn fill_numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
     if agent.term.is_some_and(|term| status.term.is_some_and(|before| before != to_status_count(term))) {
         // The checkpoint and the gap belonged to the previous direction.
@@ -278,22 +280,26 @@ fn switchover_status(
     switch: &Switch,
     started: Option<Timestamp>,
 ) -> SwitchStatus {
-    let same = |before: &SwitchStatus| {
+    let is_same_switch = |before: &SwitchStatus| {
         before.finished_at.is_none() && before.from == switch.from && before.to == switch.to
     };
     let is_earlier = |step: &SwitchStepStatus| {
         let time = step.started_at.parse::<Timestamp>();
         time.is_ok_and(|time| started.is_some_and(|started| time < started))
     };
-    let earlier: Vec<_> =
-        before.filter(same).into_iter().flat_map(|before| before.steps).filter(is_earlier).collect();
+    let earlier: Vec<_> = before
+        .filter(is_same_switch)
+        .into_iter()
+        .flat_map(|before| before.steps)
+        .filter(is_earlier)
+        .collect();
     let earlier = earlier.iter().skip(earlier.len().saturating_sub(MAX_EARLIER_STEPS)).cloned();
-    let now = switch.steps.iter().map(|step| SwitchStepStatus {
+    let current_steps = switch.steps.iter().map(|step| SwitchStepStatus {
         name: step.name.clone(),
         started_at: step.started_at.to_string(),
         finished_at: step.finished_at.map(|time| time.to_string()),
     });
-    let steps = earlier.chain(now);
+    let steps = earlier.chain(current_steps);
     let step = match switch.result {
         Some(SwitchResult::Done) => DONE.to_owned(),
         Some(SwitchResult::Aborted) => "Aborted".to_owned(),
@@ -307,6 +313,14 @@ fn switchover_status(
         finished_at: switch.finished_at.map(|time| time.to_string()),
         lost: switch.lost.clone(),
     }
+}
+
+/// A problem that the agent reports.
+struct AgentProblem {
+    /// Whether the problem may end without a user.
+    may_pass: bool,
+    reason: Reason,
+    message: String,
 }
 
 /// The inputs from which the conditions are computed.
@@ -324,28 +338,31 @@ impl StatusInputs<'_> {
     /// The problem for which the user has to act.
     fn stalled(&self) -> Option<(Reason, String)> {
         let finding = self.plan.findings.iter().find(|finding| finding.stalled);
-        let lasting =
-            || self.problem().filter(|(may_pass, ..)| !may_pass).map(|(_, reason, text)| (reason, text));
+        let lasting_problem = || {
+            self.problem()
+                .filter(|problem| !problem.may_pass)
+                .map(|problem| (problem.reason, problem.message))
+        };
         let invalid = || Some((Reason::InvalidSpec, invalid_duration(&self.desired.spec)?.to_string()));
         // A missing Secret of the lost site must not hide why the remaining site does not take over.
-        let holds_up = |(reason, _): &(Reason, String)| {
+        let blocks_failover = |(reason, _): &(Reason, String)| {
             [Reason::FailoverRefused, Reason::WritersKeptOut].contains(reason)
         };
         if finding.is_some_and(|finding| finding.site_given_up)
-            && let Some(problem) = lasting().filter(holds_up)
+            && let Some(problem) = lasting_problem().filter(blocks_failover)
         {
             return Some(problem);
         }
-        finding.map(reason_and_message).or_else(lasting).or_else(invalid)
+        finding.map(reason_and_message).or_else(lasting_problem).or_else(invalid)
     }
 
-    /// The problem that the agent reports: whether it is temporary, its reason, and its message.
-    fn problem(&self) -> Option<(bool, Reason, String)> {
+    /// The problem that the agent reports, with advice on a failover if it offers one.
+    fn problem(&self) -> Option<AgentProblem> {
         let problem = self.agent?.problem.as_ref()?;
         // A site that refuses credentials does answer, so it may be healthy.
         let is_refused =
             matches!(problem.reason, ProblemReason::CertificateRefused | ProblemReason::CredentialsRefused);
-        let first = if is_refused {
+        let secrets_advice = if is_refused {
             "First check the Secrets of that site, since correcting them loses no write. "
         } else {
             ""
@@ -353,21 +370,25 @@ impl StatusInputs<'_> {
         let message = if problem.reason != ProblemReason::FailoverRefused
             && let Some(failover) = self.failover_advice()
         {
-            format!("{}. {first}{failover}", problem.message.trim_end_matches('.'))
+            format!("{}. {secrets_advice}{failover}", problem.message.trim_end_matches('.'))
         } else {
             problem.message.clone()
         };
-        Some((problem.reason.may_pass(), api_reason(problem.reason), message))
+        Some(AgentProblem {
+            may_pass: problem.reason.may_pass(),
+            reason: api_reason(problem.reason),
+            message,
+        })
     }
 
     /// Advice on how to fail over; `None` if the spec already requests that failover.
     fn failover_advice(&self) -> Option<String> {
         let failover = self.agent?.failover.as_ref()?;
-        let is_written = self.desired.spec.gives_up.as_ref() == Some(&gives_up(failover));
+        let is_in_spec = self.desired.spec.gives_up.as_ref() == Some(&gives_up(failover));
         let lost = &failover.site;
         let remaining = &self.desired.other(&failover.site).name;
         let gap = self.failover_gap.as_ref().map(|gap| format!(" {gap}")).unwrap_or_default();
-        (!is_written).then(|| format!(
+        (!is_in_spec).then(|| format!(
             "To go on at {remaining} without {lost}, commit `active: {remaining}` and `{failover}`, or run: kubectl quorate \
              mirror switch {} --gives-up {lost}. Writes that only {lost} has will be missing.{gap}",
             self.desired.name
@@ -377,8 +398,13 @@ impl StatusInputs<'_> {
     /// The reason why the agent does not copy.
     fn why_not_copying(&self) -> Option<(Reason, String)> {
         let finding = self.plan.findings.first().map(reason_and_message);
-        let problem =
-            || if self.is_copying() { None } else { self.problem().map(|(_, reason, text)| (reason, text)) };
+        let problem = || {
+            if self.is_copying() {
+                None
+            } else {
+                self.problem().map(|problem| (problem.reason, problem.message))
+            }
+        };
         finding.or_else(problem).or_else(|| self.why_agent_is_silent())
     }
 
@@ -419,7 +445,7 @@ impl StatusInputs<'_> {
     }
 
     /// Whether the lag is within its objective; `None` if the lag is unknown.
-    fn in_time(&self) -> Option<bool> {
+    fn is_within_objective(&self) -> Option<bool> {
         let agent = self.agent.filter(|agent| !target_differs(agent))?;
         let objective = &self.desired.spec.lag_objective;
         let in_time = agent.lag_seconds? <= self.desired.lag_objective.as_secs_f64();
@@ -466,8 +492,8 @@ fn all_conditions(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<State
         MirrorState::Paused | MirrorState::Stopped => {}
         MirrorState::Running => statements.push(ready_condition(inputs)),
     }
-    statements.extend(initial_sync(before, inputs));
-    statements.extend(in_sync(inputs));
+    statements.extend(initial_sync_condition(before, inputs));
+    statements.extend(in_sync_condition(inputs));
     statements.extend(reachable_conditions(before, inputs));
     statements.extend(comparison_condition(before, inputs));
     statements.extend(history_condition(inputs));
@@ -510,7 +536,7 @@ pub(super) fn agent_activity(phase: AgentPhase) -> Option<(Reason, &'static str)
 /// The message has no changing numbers, which would cause a write for every change.
 fn streaming_condition(inputs: &StatusInputs) -> Statement {
     let objective = inputs.objective();
-    if inputs.in_time() == Some(false) {
+    if inputs.is_within_objective() == Some(false) {
         let message = format!(
             "The target is further behind than spec.lagObjective ({objective}). The agent continues. Check status.lag, \
              and the load of both sides and of the network between them."
@@ -525,7 +551,7 @@ fn streaming_condition(inputs: &StatusInputs) -> Statement {
     )
 }
 
-fn initial_sync(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Statement> {
+fn initial_sync_condition(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Statement> {
     match inputs.agent {
         Some(agent) if agent.initial_sync_done => {
             let message = "The target was equal to the source once; since then changes are copied.";
@@ -534,11 +560,11 @@ fn initial_sync(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Stat
         Some(agent) => {
             let message = "The target has not been equal to the source yet.";
             // Until the agent has read its records, the earlier condition stays.
-            let reads = matches!(
+            let has_read_records = matches!(
                 agent.phase,
                 AgentPhase::InitialSync | AgentPhase::Streaming | AgentPhase::Resyncing
             );
-            if !reads && let Some(previous) = previous_condition(before, INITIAL_SYNC_COMPLETE) {
+            if !has_read_records && let Some(previous) = previous_condition(before, INITIAL_SYNC_COMPLETE) {
                 Some(previous)
             } else {
                 Some(new_statement(INITIAL_SYNC_COMPLETE, false, Reason::InitialSync, message.to_owned()))
@@ -548,9 +574,9 @@ fn initial_sync(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Stat
     }
 }
 
-fn in_sync(inputs: &StatusInputs) -> Option<Statement> {
+fn in_sync_condition(inputs: &StatusInputs) -> Option<Statement> {
     let objective = inputs.objective();
-    Some(if inputs.in_time()? {
+    Some(if inputs.is_within_objective()? {
         new_statement(IN_SYNC, true, Reason::Healthy, format!("The lag is within {objective}."))
     } else {
         new_statement(IN_SYNC, false, Reason::LagHigh, format!("The lag is above {objective}."))
@@ -566,7 +592,7 @@ fn reachable_conditions(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec
     };
     let source = agent.active.as_ref().unwrap_or(&inputs.desired.spec.active);
     let side = |seen: &quorate_report::mirror::status::SiteSeen| {
-        let (type_, bad) = if seen.name == *source {
+        let (type_, unreachable_reason) = if seen.name == *source {
             (SOURCE_REACHABLE, Reason::SourceUnreachable)
         } else {
             (TARGET_REACHABLE, Reason::TargetUnreachable)
@@ -580,7 +606,12 @@ fn reachable_conditions(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec
             );
         }
         let why = seen.message.clone().unwrap_or_else(|| "it does not answer".to_owned());
-        new_statement(type_, false, bad, format!("{} does not answer with quorum: {why}.", seen.name))
+        new_statement(
+            type_,
+            false,
+            unreachable_reason,
+            format!("{} does not answer with quorum: {why}.", seen.name),
+        )
     };
     let mut sides: Vec<Statement> = agent.sites.iter().map(side).collect();
     sides.sort_by_key(|side| side.type_);

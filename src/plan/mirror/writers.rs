@@ -20,8 +20,8 @@ pub const COMMAND: &str = "quorate-cli";
 /// Field managers that Kubernetes records if it does not know which client wrote a field.
 const UNKNOWN_MANAGERS: [&str; 2] = ["ancient-changes", "before-first-apply"];
 /// Paths of `spec.fence.mode` and `spec.active` in an entry of `managedFields`.
-const FENCE: &str = "/fieldsV1/f:spec/f:fence/f:mode";
-pub(super) const ACTIVE: &str = "/fieldsV1/f:spec/f:active";
+const FENCE_MODE_PATH: &str = "/fieldsV1/f:spec/f:fence/f:mode";
+pub(super) const ACTIVE_PATH: &str = "/fieldsV1/f:spec/f:active";
 
 /// The annotation's value. It confirms stopped writers for the switch that this generation of the spec requests and
 /// that ends this term.
@@ -49,7 +49,7 @@ pub fn is_left_over(object: &EtcdMirror) -> bool {
         return false;
     }
     let entries = managed_field_entries(object);
-    let mut owners = entries.iter().filter(|entry| entry.pointer(FENCE).is_some()).peekable();
+    let mut owners = entries.iter().filter(|entry| entry.pointer(FENCE_MODE_PATH).is_some()).peekable();
     let is_command_or_unknown = |entry: &Value| {
         let manager = entry["manager"].as_str().unwrap_or_default();
         manager == COMMAND || UNKNOWN_MANAGERS.contains(&manager)
@@ -66,13 +66,14 @@ fn is_in_users_file(object: &EtcdMirror) -> bool {
 
 /// Whether the command has written the current `active` together with the fence, and that site was not active since.
 fn is_of_this_switch(object: &EtcdMirror) -> bool {
-    let both = |entry: &Value| {
-        entry["manager"] == COMMAND && entry.pointer(FENCE).and(entry.pointer(ACTIVE)).is_some()
+    let owns_both = |entry: &Value| {
+        entry["manager"] == COMMAND
+            && entry.pointer(FENCE_MODE_PATH).and(entry.pointer(ACTIVE_PATH)).is_some()
     };
     let status = object.status.clone().unwrap_or_default();
     let is_active = status.source.as_ref() == Some(&object.spec.active);
     let is_used = is_active || status.requests_done.is_some_and(|done| done.writers_stopped);
-    !is_used && managed_field_entries(object).iter().any(both)
+    !is_used && managed_field_entries(object).iter().any(owns_both)
 }
 
 /// The entries of `metadata.managedFields`, which record the client that wrote each field.

@@ -66,9 +66,9 @@ impl Machine {
     /// Decides how to start, once both sides are known.
     pub(super) fn begin(&mut self, sample: SourceSample) {
         let stored = self.stored.as_ref().map(|(checkpoint, _)| checkpoint);
-        let seen = sample.identity.cluster;
-        if seen.0 == self.own.cluster {
-            return self.stop(Stop::SameCluster(seen));
+        let source_cluster = sample.identity.cluster;
+        if source_cluster.0 == self.own.cluster {
+            return self.stop(Stop::SameCluster(source_cluster));
         }
         if let Some(problem) = self.site_problem(&sample) {
             return self.stop(Stop::Site(problem));
@@ -93,9 +93,9 @@ impl Machine {
         }
         match mismatch {
             Some(why) if !self.is_approved() => self.start_counting(why),
-            Some(_) => self.take_over(seen),
+            Some(_) => self.take_over(source_cluster),
             None => {
-                self.take_over(seen);
+                self.take_over(source_cluster);
                 self.watch_during_takeover();
             }
         }
@@ -112,14 +112,14 @@ impl Machine {
             },
             SeenSite::Absent | SeenSite::Unreadable => None,
         };
-        // The source's key is written first, and the target's together with the first checkpoint. A target that has
-        // none of this mirror's keys is a new follower, in the place of one that was lost.
-        let begun = self.settings.active.is_some()
+        // The source's key is written first, and the target's together with the first checkpoint, so the target may still
+        // lack it. A target that has none of this mirror's keys is a new follower, in the place of one that was lost.
+        let target_record_is_due = self.settings.active.is_some()
             && target.is_none()
             && source
                 .as_ref()
-                .is_some_and(|source| self.is_unswitched_pair(source) || self.is_new_for(source));
-        let source = if begun { None } else { source };
+                .is_some_and(|source| self.is_unswitched_pair(source) || self.is_new_follower_of(source));
+        let source = if target_record_is_due { None } else { source };
         site_problem(source.as_ref(), target.as_ref(), sample.site == SeenSite::Unreadable)
     }
 
@@ -140,7 +140,7 @@ impl Machine {
     }
 
     /// Whether the source is active, and no agent of this mirror has ever written to the target.
-    fn is_new_for(&self, source: &SiteRecord) -> bool {
+    fn is_new_follower_of(&self, source: &SiteRecord) -> bool {
         source.role == SiteRole::Active && self.own.owner.is_none() && self.own.checkpoint.is_none()
     }
 
@@ -152,12 +152,12 @@ impl Machine {
     }
 
     fn is_approved(&self) -> bool {
-        self.settings.approved.as_ref() == Some(&self.plan())
+        self.settings.approved.as_ref() == Some(&self.plan_hash())
     }
 
     /// The plan's hash. An approval applies to a scan from this source, with this configuration, onto this state of the
     /// target.
-    pub(super) fn plan(&self) -> String {
+    pub(super) fn plan_hash(&self) -> String {
         let source = self.sample.as_ref().map_or(ClusterId(0), |sample| sample.identity.cluster);
         let began = |stored: &Checkpoint| stored.position.scan().map_or(stored.counter, |scan| scan.began);
         let began = self.stored.as_ref().map_or(0, |(stored, _)| began(stored));
@@ -168,7 +168,7 @@ impl Machine {
     /// Takes over the target in one transaction, unless another agent has become the owner meanwhile, or another mirror
     /// has changed the claims.
     fn take_over(&mut self, source: ClusterId) {
-        let claims = match self.claims() {
+        let claims = match self.updated_claims() {
             Ok(claims) => claims,
             Err(stop) => return self.stop(*stop),
         };
@@ -278,13 +278,13 @@ impl Machine {
         let mismatch =
             self.sample.as_ref().and_then(|sample| source_mismatch(baseline_of(&checkpoint), sample));
         self.policy = self.settings.policy.unwrap_or(checkpoint.policy);
-        let changed = checkpoint.config != self.settings.config;
-        let old = checkpoint.config.clone();
+        let config_changed = checkpoint.config != self.settings.config;
+        let old_config = checkpoint.config.clone();
         let position = checkpoint.position.clone();
         let counter = checkpoint.counter;
-        let is_as_seen = self.stored.as_ref().is_some_and(|(_, value)| *value == stored.value);
-        let continues = self.link == Link::Watching && is_as_seen;
-        if !continues {
+        let checkpoint_is_unchanged = self.stored.as_ref().is_some_and(|(_, value)| *value == stored.value);
+        let keeps_watch = self.link == Link::Watching && checkpoint_is_unchanged;
+        if !keeps_watch {
             // The first sample may be outdated by now.
             self.forget_watch();
         }
@@ -303,13 +303,13 @@ impl Machine {
         {
             scan.written.push(stored.modified);
         }
-        if changed || mismatch.is_some() || self.settings.resync {
-            let why = match (&mismatch, changed) {
+        if config_changed || mismatch.is_some() || self.settings.resync {
+            let why = match (&mismatch, config_changed) {
                 (Some(_), _) => "another source, or an older one, was approved",
                 (None, true) => "mappings, patterns or leases were changed",
                 (None, false) => "it was asked for",
             };
-            self.begin_scan(&old, counter + 1, why);
+            self.begin_scan(&old_config, counter + 1, why);
         }
         self.check_leases_at_start();
         if approved && let Position::First(scan) | Position::Resync(scan) = &mut self.position {
@@ -318,7 +318,7 @@ impl Machine {
         if self.settings.mode == Mode::Once {
             self.goal = self.sample.as_ref().map(|sample| sample.head);
         }
-        if !continues {
+        if !keeps_watch {
             let known = self.position.known();
             self.assembler = Assembler::new(known);
             // After an approved rewind, the revisions that the source has lost are no lower limit any more.
@@ -327,7 +327,8 @@ impl Machine {
         }
     }
 
-    /// Starts a scan with the current configuration; `old` is the configuration of the position.
+    /// Starts a scan with the current configuration. `old` is the configuration of the position, and `began` the counter
+    /// of the scan's first checkpoint.
     pub(super) fn begin_scan(&mut self, old: &Config, began: u64, why: &'static str) {
         self.stats.scans += 1;
         self.scan_start = (why, self.stats);
@@ -337,7 +338,7 @@ impl Machine {
         self.drop_waiting();
         // An approval covers only the keys that its plan has counted.
         let is_same_config = *old == self.settings.config;
-        let again = |scan: &Scan| Scan {
+        let restarted = |scan: &Scan| Scan {
             owned: owned_after(scan, old),
             cursor: None,
             revision: 0,
@@ -349,8 +350,8 @@ impl Machine {
                 let owned = vec![Area { config: old.clone(), below: None }];
                 Position::Resync(Scan { owned, ..Scan::new(began) })
             }
-            Position::First(scan) => Position::First(again(scan)),
-            Position::Resync(scan) => Position::Resync(again(scan)),
+            Position::First(scan) => Position::First(restarted(scan)),
+            Position::Resync(scan) => Position::Resync(restarted(scan)),
         };
     }
 

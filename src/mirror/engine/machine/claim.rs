@@ -25,8 +25,9 @@ impl Machine {
         origins(&hop, &self.settings.config.mappings, sample.claims.as_ref().unwrap_or(&none))
     }
 
-    /// The claims with this mirror's entry; `None` if they need no change.
-    pub(super) fn claims(&self) -> Result<Option<Vec<u8>>, Box<Stop>> {
+    /// The new value of the key `claims`, with this mirror's entry; `None` if it needs no change. Fails if another mirror
+    /// has claimed an overlapping prefix.
+    pub(super) fn updated_claims(&self) -> Result<Option<Vec<u8>>, Box<Stop>> {
         let Some(sample) = &self.sample else { return Ok(None) };
         let stored = self.own.claims.as_ref().map(|stored| parse_claims(&stored.value)).transpose();
         let mut claims: Claims = stored
@@ -43,11 +44,11 @@ impl Machine {
             }
         }
         let origins = kept(self.origins(sample));
-        let own = Claim { prefixes, source: sample.identity.cluster, origins };
-        if claims.get(id) == Some(&own) {
+        let own_claim = Claim { prefixes, source: sample.identity.cluster, origins };
+        if claims.get(id) == Some(&own_claim) {
             return Ok(None);
         }
-        claims.insert(id.to_owned(), own);
+        claims.insert(id.to_owned(), own_claim);
         Ok(Some(claims_text(&claims)))
     }
 
@@ -56,7 +57,7 @@ impl Machine {
         if !std::mem::take(&mut self.claim_due) {
             return false;
         }
-        let claims = match self.claims() {
+        let claims = match self.updated_claims() {
             Ok(None) => return false,
             Ok(Some(claims)) => claims,
             Err(stop) => {

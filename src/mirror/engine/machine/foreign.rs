@@ -1,4 +1,4 @@
-//! Detects other clients' writes to the mirrored part of the target.
+//! Detects foreign writes: other clients' writes to the mirrored part of the target.
 //!
 //! Only the mirror may write there, but nothing in etcd prevents other clients from it. Every transaction of the mirror
 //! is one revision of the target, so a revision made by another client leaves a gap. Without gaps nothing needs to be
@@ -26,15 +26,17 @@ pub(crate) const MAX_NAMED_KEYS: usize = 3;
 /// Result of checking a gap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GapCheck {
-    /// Other clients' changes of mirrored keys.
+    /// Number of other clients' changes of mirrored keys.
     pub writes: u64,
     /// Revision of the first change.
     pub first: Option<i64>,
     /// Some of the changed keys, by their names in the target.
     pub keys: Vec<Vec<u8>>,
-    /// Whether the target's history of the gap is gone, so that the result stays unknown.
+    /// Whether the gap cannot be checked: the target's history of it is gone, or its etcd's progress answers are
+    /// unreliable.
     pub unknown: bool,
-    /// The revision up to which the history is gone, if etcd has reported it. After a restore it is far beyond the gap.
+    /// The compact revision, up to which the history is gone; 0 unless etcd has reported it. After a restore it is far
+    /// beyond the gap.
     pub compacted: i64,
 }
 
@@ -45,7 +47,7 @@ pub struct UnrepairedWrites {
     pub writes: u64,
     /// Names of the first keys in the target. Later ones are not added, so that the message stays the same.
     pub keys: Vec<Vec<u8>>,
-    /// Revision of the first change, or of the first one that could not be checked.
+    /// Revision of the first change, or the first revision of a gap that could not be checked.
     pub(super) first: Option<i64>,
 }
 
@@ -58,29 +60,37 @@ impl UnrepairedWrites {
     }
 }
 
-/// Everything known about other clients' writes.
+/// A check of a gap that has been requested.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RunningCheck {
+    pub(super) id: u64,
+    /// Last revision of the gap.
+    pub(super) through: i64,
+}
+
+/// Everything known about foreign writes.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Foreign {
+pub(super) struct ForeignWrites {
     pub(super) checked_through: i64,
     pub(super) newest: i64,
-    /// Number of the current check, and its last revision.
-    pub(super) checking: Option<(u64, i64)>,
-    pub(super) number: u64,
+    pub(super) running_check: Option<RunningCheck>,
+    pub(super) last_check_id: u64,
     /// The next check starts at this tick or later.
     pub(super) check_at: u32,
+    /// The next repair starts at this tick or later.
     pub(super) repair_at: u32,
     pub(super) unrepaired: UnrepairedWrites,
     /// Writes that were found during a scan, which may have passed their keys already.
     pub(super) during_scan: UnrepairedWrites,
 }
 
-impl Foreign {
+impl ForeignWrites {
     /// Starts after the revision in the checkpoint, or at the revision in which the mirror became the owner.
     pub(super) fn begin(&mut self, checked_through: i64, newest: i64) {
         *self = Self {
             checked_through,
             newest: newest.max(checked_through),
-            number: self.number + 1,
+            last_check_id: self.last_check_id + 1,
             ..Self::default()
         };
     }
@@ -104,6 +114,7 @@ impl Foreign {
         first.map_or(self.checked_through, |first| self.checked_through.min(first - 1))
     }
 
+    /// All recorded writes, including those found during a scan.
     pub(super) fn unrepaired(&self) -> UnrepairedWrites {
         let mut all = self.unrepaired.clone();
         all.add(self.during_scan.clone());

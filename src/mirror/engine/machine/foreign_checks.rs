@@ -1,6 +1,8 @@
 //! When the machine checks for foreign writes (`foreign.rs`).
 
-use super::foreign::{CHECK_TICKS, GapCheck, MAX_CHECK_REVISIONS, REPAIR_TICKS, UnrepairedWrites};
+use super::foreign::{
+    CHECK_TICKS, GapCheck, MAX_CHECK_REVISIONS, REPAIR_TICKS, RunningCheck, UnrepairedWrites,
+};
 use super::{Command, Machine};
 use crate::store::checkpoint::Position;
 
@@ -9,25 +11,28 @@ impl Machine {
     pub(super) fn check_gap(&mut self) {
         let foreign = &mut self.foreign;
         if foreign.checked_through == foreign.newest
-            || foreign.checking.is_some()
+            || foreign.running_check.is_some()
             || self.ticks < foreign.check_at
         {
             return;
         }
         let from = foreign.checked_through + 1;
         let through = foreign.newest.min(foreign.checked_through + MAX_CHECK_REVISIONS);
-        foreign.number += 1;
+        foreign.last_check_id += 1;
         foreign.check_at = self.ticks + CHECK_TICKS;
-        foreign.checking = Some((foreign.number, through));
-        self.commands.push(Command::CheckGap { number: foreign.number, from, through });
+        foreign.running_check = Some(RunningCheck { id: foreign.last_check_id, through });
+        self.commands.push(Command::CheckGap { number: foreign.last_check_id, from, through });
     }
 
     pub(super) fn on_gap_checked(&mut self, number: u64, gap: GapCheck) {
         let foreign = &mut self.foreign;
-        let Some((_, through)) = foreign.checking.take_if(|(asked, _)| *asked == number) else { return };
+        let Some(RunningCheck { through, .. }) = foreign.running_check.take_if(|check| check.id == number)
+        else {
+            return;
+        };
         self.stats.foreign += gap.writes;
-        let unknown = (gap.unknown && self.settings.repair).then_some(foreign.checked_through + 1);
-        let first = gap.first.or(unknown);
+        let first_unchecked = (gap.unknown && self.settings.repair).then_some(foreign.checked_through + 1);
+        let first = gap.first.or(first_unchecked);
         let found = UnrepairedWrites { writes: gap.writes, keys: gap.keys, first };
         if self.position.scan().is_some() {
             foreign.during_scan.add(found);
@@ -38,7 +43,7 @@ impl Machine {
     }
 
     pub(super) fn on_gap_check_lost(&mut self, number: u64) {
-        self.foreign.checking.take_if(|(asked, _)| *asked == number);
+        self.foreign.running_check.take_if(|check| check.id == number);
     }
 
     /// Returns whether a scan is due that repairs other clients' writes. If so, the next one is postponed.

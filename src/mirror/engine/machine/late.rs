@@ -22,11 +22,11 @@ impl Machine {
     pub(super) fn halve_size_limit(&mut self) -> bool {
         let Some(flight) = &self.in_flight else { return false };
         let bytes = flight.bytes.min(self.limits.bytes);
-        let least = self.settings.limits.bytes.div_ceil(MAX_SHRINK_FACTOR);
-        if flight.withdrawal.is_some() || bytes <= least {
+        let min_bytes = self.settings.limits.bytes.div_ceil(MAX_SHRINK_FACTOR);
+        if flight.withdrawal.is_some() || bytes <= min_bytes {
             return false;
         }
-        self.limits.bytes = (bytes / 2).max(least);
+        self.limits.bytes = (bytes / 2).max(min_bytes);
         true
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::leases::{
-    LEASES_PER_REQUEST, LeaseAnswer, LeaseRequest, MAX_LEASES, keep_alive_interval, leases_of,
+    LEASES_PER_REQUEST, LeaseAnswer, LeaseRequest, MAX_LEASES, collect_lease_ids, keep_alive_interval,
 };
 use super::{Command, InFlightWrite, Link, Machine, Stage, Stop};
 use crate::config::LeasePolicy;
@@ -12,20 +12,21 @@ use crate::keyspace::Side;
 use crate::store::checkpoint::Position;
 
 impl Machine {
-    fn recreates(&self) -> bool {
+    fn recreates_leases(&self) -> bool {
         self.settings.config.leases == LeasePolicy::Recreate
     }
 
     /// Schedules a comparison at the start of a run: leases may have expired while no agent kept them alive. No comparison is
     /// needed if a scan is at its beginning, because that scan finds the lost keys anyway.
     pub(super) fn check_leases_at_start(&mut self) {
-        let fresh = self.position.scan().is_some_and(|scan| scan.cursor.is_none());
-        if self.recreates() && !fresh {
+        let is_at_scan_start = self.position.scan().is_some_and(|scan| scan.cursor.is_none());
+        if self.recreates_leases() && !is_at_scan_start {
             self.schedule_comparison();
         }
     }
 
-    /// Starts the comparison after lost leases, if it is due.
+    /// Starts the comparison after lost leases if it is due, and returns whether it was. A scan that is needed anyway
+    /// replaces it.
     pub(super) fn start_comparison_if_due(&mut self) -> bool {
         let Some(revision) = self.leases.compare_at else { return false };
         let due = match &self.position {
@@ -45,7 +46,8 @@ impl Machine {
         due
     }
 
-    /// Requests the leases of these changes that are still unknown. Returns whether the changes can be sent now.
+    /// Notes which leases of these changes are still unknown, so that they are requested. Returns whether the changes can
+    /// be sent now.
     pub(super) fn ensure_leases(&mut self, ops: &[Op]) -> bool {
         let mut wanted = BTreeSet::new();
         for op in ops {
@@ -91,7 +93,7 @@ impl Machine {
     pub(super) fn keep_leases(&mut self) {
         self.leases.ticks += 1;
         if self.stage == Stage::Running {
-            self.leases.forget(self.position.whole());
+            self.leases.forget_unused(self.position.whole());
         }
         let due = self.leases.take_due_keep_alives();
         if !due.is_empty() {
@@ -103,9 +105,9 @@ impl Machine {
         }
     }
 
-    pub(super) fn on_lease_answer(&mut self, answer: LeaseAnswer, silent: Option<Side>) {
+    pub(super) fn on_lease_answer(&mut self, answer: LeaseAnswer, failed_side: Option<Side>) {
         let now = self.leases.ticks;
-        let is_complete = silent.is_none();
+        let is_complete = failed_side.is_none();
         match answer {
             LeaseAnswer::Kept(answered) => {
                 self.leases.keep_alive_lane.end(now, is_complete);
@@ -135,7 +137,7 @@ impl Machine {
         self.has_holding_lease = false;
         let mut ids = BTreeSet::new();
         if let Some(flight) = flight {
-            leases_of(&flight.transaction.then, &mut ids);
+            collect_lease_ids(&flight.transaction.then, &mut ids);
         }
         if !ids.is_empty() {
             self.leases.known.retain(|id, _| !ids.contains(id));

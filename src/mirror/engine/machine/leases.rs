@@ -38,7 +38,7 @@ const CHECK_TICKS: u64 = 30 * TICKS_PER_SECOND;
 const RETRY_TICKS: u64 = TICKS_PER_SECOND;
 /// Number of keep-alives within a lease's TTL.
 const KEEP_ALIVES_PER_TTL: u64 = 3;
-/// Largest TTL that is taken into account: one hour, in seconds.
+/// Largest TTL that counts for the interval of keep-alives: one hour, in seconds.
 const MAX_TTL_SECONDS: u64 = 3600;
 
 /// A request about leases. `Keep` requests have a lane of their own; in each lane one request runs at a time.
@@ -67,7 +67,7 @@ pub enum LeaseAnswer {
 /// All known leases and the running requests.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LeaseLedger {
-    pub(super) known: BTreeMap<i64, Known>,
+    pub(super) known: BTreeMap<i64, KnownLease>,
     /// Leases that must be granted before anything else can be written.
     pub(super) wanted: BTreeSet<i64>,
     /// Number of grants that have ended, answered or not (E4).
@@ -84,7 +84,7 @@ pub(super) struct LeaseLedger {
 
 /// A lease of the target.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Known {
+pub(super) struct KnownLease {
     /// The TTL in seconds; 0 while unknown.
     pub(super) seconds: i64,
     /// Tick of the next keep-alive.
@@ -129,14 +129,15 @@ impl LeaseLedger {
         self.known.len()
     }
 
-    /// Whether changes wait for a lease.
+    /// Whether changes wait for a lease while a grant or a check is running.
     pub(super) fn is_awaited(&self) -> bool {
         self.source_lane.busy && !self.wanted.is_empty()
     }
 
+    /// Adds a lease with its TTL in seconds, and the tick of its first keep-alive.
     pub(super) fn learn(&mut self, id: i64, seconds: i64, due: u64) {
         let check_at = self.ticks + CHECK_TICKS;
-        self.known.insert(id, Known { seconds, due, check_at, gone: None, used: true });
+        self.known.insert(id, KnownLease { seconds, due, check_at, gone: None, used: true });
     }
 
     /// Records that a key is written with this lease; `false` if the lease is unknown.
@@ -148,7 +149,7 @@ impl LeaseLedger {
         })
     }
 
-    /// The leases to renew next.
+    /// The leases to renew next, with their TTLs in seconds.
     pub(super) fn take_due_keep_alives(&mut self) -> Vec<(i64, i64)> {
         if !self.keep_alive_lane.is_free(self.ticks) {
             return Vec::new();
@@ -210,7 +211,7 @@ impl LeaseLedger {
     }
 
     /// Forgets leases that no key uses any more once the target has reached this source revision.
-    pub(super) fn forget(&mut self, reached: i64) {
+    pub(super) fn forget_unused(&mut self, reached: i64) {
         self.known.retain(|_, known| known.gone.is_none_or(|gone| gone > reached));
     }
 }
@@ -221,13 +222,14 @@ pub(super) fn keep_alive_interval(seconds: i64) -> u64 {
     (seconds * TICKS_PER_SECOND / KEEP_ALIVES_PER_TTL).max(1)
 }
 
-pub(super) fn leases_of(nodes: &[Node], ids: &mut BTreeSet<i64>) {
+/// Adds the source's lease IDs that the puts among `nodes` use.
+pub(super) fn collect_lease_ids(nodes: &[Node], ids: &mut BTreeSet<i64>) {
     for node in nodes {
         match node {
             Node::Put { lease: Lease::Same(id), .. } => {
                 ids.insert(*id);
             }
-            Node::Nested(nested) => leases_of(&nested.then, ids),
+            Node::Nested(nested) => collect_lease_ids(&nested.then, ids),
             Node::Put { .. } | Node::Delete(_) | Node::Get(_) => {}
         }
     }
@@ -284,9 +286,9 @@ mod tests {
         pass(&mut ledger, CHECK_TICKS);
         assert_eq!(ledger.take_due_checks(), [7]);
         ledger.on_checked(&[7], 40);
-        ledger.forget(39);
+        ledger.forget_unused(39);
         assert!(ledger.known.contains_key(&7));
-        ledger.forget(40);
+        ledger.forget_unused(40);
         assert!(ledger.known.is_empty());
     }
 
@@ -297,7 +299,7 @@ mod tests {
         assert_eq!(ledger.take_due_checks(), [7]);
         assert!(ledger.mark_used(7) && !ledger.mark_used(8));
         ledger.on_checked(&[7, 8], 40);
-        ledger.forget(50);
+        ledger.forget_unused(50);
         assert!(ledger.known.contains_key(&7));
     }
 

@@ -88,8 +88,9 @@ pub enum Command {
     ReadOwnKeys,
     /// Send a transaction to the target: [`Event::Committed`].
     Commit(Transaction),
-    /// Read part of the target, linearizably: [`Event::TargetPage`] with this number, or an event that reports a failure.
-    /// The answer is [`Event::TargetPageLost`] if the owner at the page's revision is not [`Machine::page_owner`].
+    /// Read a span of the target, linearizably, up to this many keys: [`Event::TargetPage`] with this number, or an event
+    /// that reports a failure. The answer is [`Event::TargetPageLost`] if the owner at the page's revision is not
+    /// [`Machine::page_owner`].
     ReadTarget(u64, Span, usize),
     /// Count the keys of the mapped part of the target: [`Event::TargetCount`].
     CountTarget,
@@ -103,14 +104,14 @@ pub enum Command {
         /// Last revision.
         through: i64,
     },
-    /// Make sure that the holding lease exists: [`Event::HoldingLeaseGranted`].
+    /// Make sure that the holding leases exist: [`Event::HoldingLeaseGranted`].
     GrantHoldingLease,
     /// Make a linearizable read of the source, and then get its status, on the same connection: [`Event::Sample`].
     SampleSource {
         /// Whether to use another endpoint and a new connection.
         elsewhere: bool,
     },
-    /// Read part of the source, linearizably: [`Event::SourcePage`] with this number.
+    /// Read a span of the source, linearizably, up to this many keys: [`Event::SourcePage`] with this number.
     ReadSource(u64, Span, usize),
     /// Watch on the connection of the last sample, and end the previous watch: [`Event::WatchAnswer`] with this number.
     Watch {
@@ -155,7 +156,7 @@ pub enum Event {
     TargetNoAnswer,
     /// A page of the target.
     TargetPage(u64, Page),
-    /// A page of the target exceeds the maximal message size.
+    /// A page of the target exceeds the maximal message size, or took too long to read.
     TargetPageTooLarge(u64),
     /// A page of the target could not be read.
     TargetPageLost(u64),
@@ -165,13 +166,13 @@ pub enum Event {
     GapChecked(u64, GapCheck),
     /// The [`Command::CheckGap`] with this number got no answer.
     GapCheckLost(u64),
-    /// The holding lease exists.
+    /// The holding leases exist.
     HoldingLeaseGranted,
     /// The current state of the source.
     Sample(SourceSample),
     /// A page of the source.
     SourcePage(u64, Page),
-    /// A page of the source exceeds the maximal message size.
+    /// A page of the source exceeds the maximal message size, or took too long to read.
     SourcePageTooLarge(u64),
     /// The source now has a key `site`, whether this run or another one has written it.
     SiteKeyWritten,
@@ -226,9 +227,10 @@ pub struct SourceSample {
     pub head: i64,
     /// The source's key `site`.
     pub site: SeenSite,
-    /// Claims of the mirrors that copy into the source; absent if the user's role may not read them.
+    /// Claims of the mirrors that copy into the source; absent if the user's role may not read them, or they cannot be
+    /// parsed.
     pub claims: Option<Claims>,
-    /// etcd version of the member that answered.
+    /// etcd version of the member that answered; empty if it reports its status to root only.
     pub version: String,
 }
 
@@ -272,9 +274,13 @@ enum Stage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum CountReason {
     DryRun,
+    /// The first sync has found a difference that it may not change.
     TargetDiffers,
+    /// A scan would delete keys that need approval.
     PruneGuard,
+    /// The source is another cluster: the stored ID, and the current one.
     SourceChanged(ClusterId, ClusterId),
+    /// The source's history has become shorter. The text says which value has decreased.
     SourceRewound(String),
 }
 
@@ -299,6 +305,7 @@ struct Baseline {
 /// The transaction with data that has been sent, and whose outcome is not known yet.
 #[derive(Clone, Debug)]
 struct InFlightWrite {
+    /// The checkpoint that the transaction writes.
     next: Checkpoint,
     /// The checkpoint `next` as it is stored.
     value: Vec<u8>,
@@ -323,7 +330,8 @@ enum Attempt {
     First,
     /// An earlier attempt got no answer, and may still take effect.
     Repeated,
-    /// The repetition was refused, but the earlier attempt may find its lease again.
+    /// The repetition was refused, but the earlier attempt may still take effect, as when a missing lease is granted
+    /// again.
     Refused,
 }
 
@@ -355,6 +363,7 @@ pub struct Machine {
     limits: Limits,
     stage: Stage,
     target_request: Option<TargetRequest>,
+    /// The mirror's own keys in the target, as they were read at the start or written since.
     own: OwnKeys,
     /// The checkpoint in the target, and its stored value.
     stored: Option<(Checkpoint, Vec<u8>)>,
@@ -362,7 +371,7 @@ pub struct Machine {
     position: Position,
     policy: InitialSyncPolicy,
     in_flight: Option<InFlightWrite>,
-    /// Whether this run has made sure that the holding lease exists.
+    /// Whether this run has made sure that the holding leases exist.
     has_holding_lease: bool,
     leases: leases::LeaseLedger,
     link: Link,
@@ -397,12 +406,14 @@ pub struct Machine {
     goal: Option<i64>,
     ticks: u32,
     scan: pages::Pages,
-    foreign: foreign::Foreign,
+    foreign: foreign::ForeignWrites,
     /// Target revision of the last transaction with a checkpoint.
     checkpoint_revision: i64,
     /// Why the scan began, and the counters at that time.
     scan_start: (&'static str, Stats),
+    /// The last completed resync.
     resynced: Option<Resynced>,
+    /// Keys compared in the current scan.
     counts: Counts,
     commands: Vec<Command>,
     stats: Stats,
@@ -425,7 +436,7 @@ pub struct Stats {
     pub stale: u64,
     /// Transactions with only a part of a revision.
     pub split: u64,
-    /// Scans that began.
+    /// Scans that this run has begun, except the first sync.
     pub scans: u64,
     /// Watches opened.
     pub watches: u64,
@@ -480,7 +491,7 @@ impl std::fmt::Display for Phase {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
     pub phase: Phase,
-    /// The source revision that the target has; 0 if none is known.
+    /// The source revision that the target has, during a scan only for the keys before the cursor; 0 if none is known.
     pub revision: i64,
     /// The newest known revision of the source.
     pub head: i64,
@@ -541,7 +552,7 @@ impl Machine {
             goal: None,
             ticks: 0,
             scan: pages::Pages::default(),
-            foreign: foreign::Foreign::default(),
+            foreign: foreign::ForeignWrites::default(),
             checkpoint_revision: 0,
             scan_start: ("the sites were switched, or an earlier scan was interrupted", Stats::default()),
             resynced: None,
@@ -592,8 +603,8 @@ impl Machine {
             | TargetRequest::GrantHoldingLease => true,
             TargetRequest::ReadOwnKeys | TargetRequest::CountKeys => false,
         };
-        let begins = matches!(self.stage, Stage::ReadingOwnKeys | Stage::TakingOver);
-        begins || self.in_flight.is_some() || self.target_request.as_ref().is_some_and(writes)
+        let is_starting = matches!(self.stage, Stage::ReadingOwnKeys | Stage::TakingOver);
+        is_starting || self.in_flight.is_some() || self.target_request.as_ref().is_some_and(writes)
     }
 
     /// The visible state.
@@ -609,11 +620,11 @@ impl Machine {
             },
         };
         // The revision of a scan that only counts says what was read, not what the target has.
-        let unwritten =
+        let has_only_counted =
             matches!(self.stage, Stage::Counting(_) | Stage::Stopped) && self.position.scan().is_some();
         View {
             phase,
-            revision: if unwritten { 0 } else { self.position.revision() },
+            revision: if has_only_counted { 0 } else { self.position.revision() },
             head: self.sample.as_ref().map_or(0, |sample| sample.head).max(self.assembler.known()),
             exact: matches!(self.position, Position::Stream { offset: 0, .. })
                 && self.stage == Stage::Running,

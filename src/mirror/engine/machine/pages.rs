@@ -26,11 +26,11 @@ use crate::engine::transaction::Op;
 use crate::keyspace::Span;
 
 /// Keys of the first page. With the largest values that etcd accepts by default the page is still below a hundred times
-/// [`PAGE_BYTES`], and later pages adapt to the sizes found.
+/// [`INTENDED_PAGE_BYTES`], and later pages adapt to the sizes found.
 pub(super) const FIRST_PAGE_KEYS: usize = 256;
 /// Intended size of a page: it takes a few tens of milliseconds on a gigabit network.
-const PAGE_BYTES: usize = 4 << 20;
-/// Equal keys after which a scan is taken to compare rather than write, so that a page need not fit one transaction.
+const INTENDED_PAGE_BYTES: usize = 4 << 20;
+/// After this many equal keys, a scan is assumed to find few differences, so its pages need not fit into one transaction.
 pub(super) const MANY_EQUAL: u64 = 16_384;
 /// Limit of changes before the cursor that are collected at a time.
 pub(super) const MAX_CHANGES_BEFORE_CURSOR: usize = 8192;
@@ -43,8 +43,8 @@ pub(super) struct Pages {
     pub(super) page: Option<PageInMemory>,
     /// The next page, read ahead.
     pub(super) next: Option<PageInMemory>,
-    /// The running request for a source page: its number, the index of the mapping, and the span.
-    pub(super) requested: Option<(u64, usize, Span)>,
+    /// The running request for a source page.
+    pub(super) requested: Option<PageRequest>,
     /// Number of the last request.
     pub(super) number: u64,
     /// Limit of keys in the next page; 0 before the first request.
@@ -55,8 +55,8 @@ pub(super) struct Pages {
     pub(super) behind: VecDeque<Revision>,
     /// Number of changes that are done in the first revision of `behind`.
     pub(super) behind_offset: usize,
-    /// The source key and the operation for each difference, in key order, and whether it counts toward the limit of deletes.
-    pub(super) pending: VecDeque<(Vec<u8>, Op, bool)>,
+    /// The operations for the page's differences, in key order.
+    pub(super) pending: VecDeque<PendingOp>,
     /// The cursor after the `pending` operations.
     pub(super) bound: Option<Bound>,
     /// Whether the target was empty in the page's range. If so, the operations are puts, on the condition that the range is
@@ -69,7 +69,25 @@ pub(super) struct Pages {
     /// Number of keys in the mapped part of the target, for the limit of deletes.
     pub(super) target_keys: Option<u64>,
     /// Number of source keys that were read.
-    pub(super) seen: u64,
+    pub(super) source_keys_read: u64,
+}
+
+/// A request for a page of the source.
+#[derive(Clone, Debug)]
+pub(super) struct PageRequest {
+    pub(super) number: u64,
+    /// Index of the mapping.
+    pub(super) place: usize,
+    pub(super) span: Span,
+}
+
+/// The operation for a difference.
+#[derive(Clone, Debug)]
+pub(super) struct PendingOp {
+    pub(super) source_key: Vec<u8>,
+    pub(super) op: Op,
+    /// Whether the operation counts toward the limit of deletes.
+    pub(super) is_counted_delete: bool,
 }
 
 /// End of a comparison.
@@ -124,7 +142,7 @@ impl Pages {
     }
 
     /// Adapts the number of keys to the intended page size.
-    pub(super) fn adapt(&mut self, page: &Page, most: usize) {
-        self.keys = page.next_size(self.keys, PAGE_BYTES).min(most);
+    pub(super) fn adapt(&mut self, page: &Page, max_keys: usize) {
+        self.keys = page.next_size(self.keys, INTENDED_PAGE_BYTES).min(max_keys);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::pages::{
     Bound, FIRST_PAGE_KEYS, MANY_EQUAL, MAX_CHANGES_BEFORE_CURSOR, MAX_REMEMBERED_WRITES, PageInMemory,
-    TargetPart,
+    PageRequest, PendingOp, TargetPart,
 };
 use super::{Command, CountReason, Effect, Link, Machine, Stage, Stop, TargetRequest};
 use crate::config::allowed_deletes;
@@ -34,24 +34,26 @@ impl Machine {
             self.scan.keys = FIRST_PAGE_KEYS.min(self.limits.page_keys);
         }
         self.scan.number += 1;
-        self.scan.requested = Some((self.scan.number, place, span.clone()));
+        self.scan.requested = Some(PageRequest { number: self.scan.number, place, span: span.clone() });
         self.commands.push(Command::ReadSource(self.scan.number, span, self.scan.keys));
     }
 
     pub(super) fn on_source_page(&mut self, number: u64, page: Page) {
-        let Some((number, place, span)) = self.scan.requested.take_if(|(asked, ..)| *asked == number) else {
+        let Some(PageRequest { number, place, span }) =
+            self.scan.requested.take_if(|request| request.number == number)
+        else {
             return;
         };
-        let most = if self.counts.equal < MANY_EQUAL { self.limits.page_keys } else { Page::MOST_KEYS };
-        self.scan.adapt(&page, most);
-        self.scan.seen += page.entries.len() as u64;
+        let max_keys = if self.counts.equal < MANY_EQUAL { self.limits.page_keys } else { Page::MOST_KEYS };
+        self.scan.adapt(&page, max_keys);
+        self.scan.source_keys_read += page.entries.len() as u64;
         let end = match page.entries.last() {
             Some(entry) if page.more => Some(next_key(&entry.key)),
             Some(_) | None => span.end.clone(),
         };
         let last = !page.more && self.keyspace.next(end.as_deref()).is_none_or(|_| end.is_none());
         let span = Span { start: span.start, end };
-        let held = PageInMemory {
+        let in_memory = PageInMemory {
             number,
             place,
             span,
@@ -61,11 +63,15 @@ impl Machine {
             target: TargetPart::Unknown,
             grants: 0,
         };
-        if self.scan.page.is_none() { self.scan.page = Some(held) } else { self.scan.next = Some(held) }
+        if self.scan.page.is_none() {
+            self.scan.page = Some(in_memory)
+        } else {
+            self.scan.next = Some(in_memory)
+        }
     }
 
     pub(super) fn on_source_page_too_large(&mut self, number: u64) {
-        if self.scan.requested.take_if(|(asked, ..)| *asked == number).is_some() {
+        if self.scan.requested.take_if(|request| request.number == number).is_some() {
             self.scan.keys = (self.scan.keys / 4).max(1);
         }
     }
@@ -140,21 +146,21 @@ impl Machine {
     }
 
     pub(super) fn on_target_page(&mut self, number: u64, page: Page) {
-        if let Some(held) = self.page_awaiting(number) {
-            held.target = TargetPart::Known(page);
+        if let Some(awaiting) = self.page_awaiting(number) {
+            awaiting.target = TargetPart::Known(page);
         }
     }
 
     pub(super) fn on_target_page_lost(&mut self, number: u64) {
-        if let Some(held) = self.page_awaiting(number) {
-            held.target = TargetPart::Unknown;
+        if let Some(awaiting) = self.page_awaiting(number) {
+            awaiting.target = TargetPart::Unknown;
         }
     }
 
     /// Requests the range again in smaller parts.
     pub(super) fn on_target_page_too_large(&mut self, number: u64) {
-        if let Some(held) = self.page_awaiting(number) {
-            held.target = TargetPart::Unknown;
+        if let Some(awaiting) = self.page_awaiting(number) {
+            awaiting.target = TargetPart::Unknown;
             self.scan.keys = (self.scan.keys / 4).max(1);
         }
     }
@@ -162,8 +168,9 @@ impl Machine {
     /// Writes the changes of keys before the cursor, up to the page's revision. Returns `false` while some are left.
     fn catch_up(&mut self, scan: &Scan, revision: i64) -> bool {
         while let Some(first) = self.waiting.front().filter(|first| first.revision <= revision) {
-            let held: usize = self.scan.behind.iter().map(|revision| revision.changes.len()).sum();
-            if held >= MAX_CHANGES_BEFORE_CURSOR {
+            let collected_changes: usize =
+                self.scan.behind.iter().map(|revision| revision.changes.len()).sum();
+            if collected_changes >= MAX_CHANGES_BEFORE_CURSOR {
                 break;
             }
             let changes = behind(&first.changes, scan.cursor.as_deref());
@@ -240,8 +247,8 @@ impl Machine {
             page.span.end.clone()
         };
         let before = |entry: &PageEntry| bound.as_ref().is_none_or(|bound| entry.key < *bound);
-        let upto = page.entries.iter().take_while(|entry| before(entry)).count();
-        let source: Vec<PageEntry> = page.entries.drain(..upto).collect();
+        let count_before_bound = page.entries.iter().take_while(|entry| before(entry)).count();
+        let source: Vec<PageEntry> = page.entries.drain(..count_before_bound).collect();
         let leases = self.settings.config.leases;
         let holding = self.settings.id.holding_leases();
         self.scan.vacant = target.entries.is_empty() && !self.scan.was_occupied;
@@ -252,15 +259,16 @@ impl Machine {
         self.counts.equal += compared.equal;
         self.learn_leases(compared.leases);
         self.counts.add(&compared.differing);
-        let end = page.last && !target.more;
-        let bound_after = if end { Bound::End } else { Bound::Key(bound.clone().unwrap_or_default()) };
+        let is_last_page = page.last && !target.more;
+        let bound_after =
+            if is_last_page { Bound::End } else { Bound::Key(bound.clone().unwrap_or_default()) };
         if target.more {
             page.target = TargetPart::Unknown;
             page.span.start = bound.unwrap_or_default();
         }
         self.scan.page = Some(page);
         if self.stage == Stage::Running {
-            match self.remedies(&scan, compared.differing, end) {
+            match self.remedies(&scan, compared.differing, is_last_page) {
                 Ok(pending) => {
                     self.scan.pending = pending;
                     self.scan.bound = Some(bound_after);
@@ -272,13 +280,14 @@ impl Machine {
         self.counted_through(bound_after);
     }
 
-    /// The operations for all differences, or the reason why none is allowed.
+    /// The operations for all differences, or the reason why none is allowed: one difference without permission refuses
+    /// them all.
     fn remedies(
         &self,
         scan: &Scan,
         differing: Vec<Differing>,
-        end: bool,
-    ) -> Result<VecDeque<(Vec<u8>, Op, bool)>, CountReason> {
+        is_last_page: bool,
+    ) -> Result<VecDeque<PendingOp>, CountReason> {
         // The patterns were valid when the checkpoint was written.
         let owned = Owned::new(scan).map_err(|_| CountReason::TargetDiffers)?;
         let mut pending = VecDeque::with_capacity(differing.len());
@@ -286,16 +295,17 @@ impl Machine {
         let leases = self.settings.config.leases;
         for key in differing {
             let op = remedy(&key, &owned, self.policy, leases).ok_or(CountReason::TargetDiffers)?;
-            let counts = key.difference == Difference::Extra && owned.has(&key.target, key.modified);
-            deletes += u64::from(counts);
-            let is_source_empty = self.scan.seen == 0 && end && scan.cursor.is_none();
+            let is_counted_delete =
+                key.difference == Difference::Extra && owned.has(&key.target, key.modified);
+            deletes += u64::from(is_counted_delete);
+            let is_source_empty = self.scan.source_keys_read == 0 && is_last_page && scan.cursor.is_none();
             let too_many = deletes > allowed_deletes(self.scan.target_keys.unwrap_or(0));
             let deleting = key.difference == Difference::Extra;
             if deleting && !scan.approved && (is_source_empty || too_many) {
                 return Err(CountReason::PruneGuard);
             }
             let op = if self.scan.vacant { op.unconditional() } else { op };
-            pending.push_back((key.key, op, counts));
+            pending.push_back(PendingOp { source_key: key.key, op, is_counted_delete });
         }
         Ok(pending)
     }
@@ -306,9 +316,10 @@ impl Machine {
         if self.scan.pending.is_empty() {
             return self.move_cursor(&bound, scan);
         }
-        let count = fitting(self.scan.pending.iter().map(|(_, op, _)| op), &self.limits);
-        let ops: Vec<Op> = self.scan.pending.iter().take(count).map(|(_, op, _)| op.clone()).collect();
-        let deleted = self.scan.pending.iter().take(count).filter(|(.., counts)| *counts).count() as u64;
+        let count = fitting(self.scan.pending.iter().map(|pending| &pending.op), &self.limits);
+        let ops: Vec<Op> = self.scan.pending.iter().take(count).map(|pending| pending.op.clone()).collect();
+        let deleted =
+            self.scan.pending.iter().take(count).filter(|pending| pending.is_counted_delete).count() as u64;
         let scan = Scan { deleted: scan.deleted + deleted, ..scan.clone() };
         if ops.iter().any(|op| matches!(op, Op::Add { .. })) {
             let position = self.position_with(scan);
@@ -321,7 +332,7 @@ impl Machine {
                 let position = self.position_with(Scan { cursor: Some(key), ..scan });
                 self.commit(ops, position, effect);
             }
-            (Some((key, ..)), _) => {
+            (Some(PendingOp { source_key: key, .. }), _) => {
                 let position = self.position_with(Scan { cursor: Some(key.clone()), ..scan });
                 self.commit(ops, position, effect);
             }
@@ -333,16 +344,16 @@ impl Machine {
     }
 
     /// Handles added keys. If one of them existed already, or if that is unknown, the page is read again.
-    pub(super) fn done_adding(&mut self, done: usize, revision: i64, all: bool) {
+    pub(super) fn done_adding(&mut self, done: usize, revision: i64, all_were_added: bool) {
         let (Position::First(scan) | Position::Resync(scan)) = &mut self.position else { return };
         scan.written.push(revision);
         let surplus = scan.written.len().saturating_sub(MAX_REMEMBERED_WRITES);
         scan.written.drain(..surplus);
-        if !all {
+        if !all_were_added {
             return self.scan.forget();
         }
         self.scan.pending.drain(..done.min(self.scan.pending.len()));
-        if let Some((next, ..)) = self.scan.pending.front() {
+        if let Some(PendingOp { source_key: next, .. }) = self.scan.pending.front() {
             scan.cursor = Some(next.clone());
             scan.written.pop();
         } else {
@@ -389,7 +400,7 @@ impl Machine {
             Bound::End => {
                 let Stage::Counting(why) = self.stage.clone() else { return };
                 let counts = self.counts;
-                let plan = self.plan();
+                let plan = self.plan_hash();
                 let deleted = self.stored.as_ref().and_then(|(stored, _)| stored.position.scan());
                 let deleted = deleted.map_or(0, |scan| scan.deleted);
                 self.stop(match why {

@@ -72,8 +72,8 @@ impl Machine {
             if let Some(why) = source_mismatch(baseline, &sample) {
                 self.start_counting(why);
             }
-            let known = self.sample.as_ref().and_then(|sample| sample.claims.as_ref());
-            if known != sample.claims.as_ref() {
+            let known_claims = self.sample.as_ref().and_then(|sample| sample.claims.as_ref());
+            if known_claims != sample.claims.as_ref() {
                 self.claim_due = true;
                 if let Some(stop) = self.replication_loop(&sample) {
                     return self.stop(stop);
@@ -94,13 +94,13 @@ impl Machine {
     }
 
     pub(super) fn open_watch(&mut self) {
-        let fresh = self.position.scan().is_some_and(|scan| scan.cursor.is_none());
+        let is_at_scan_start = self.position.scan().is_some_and(|scan| scan.cursor.is_none());
         let mut known = self.assembler.known();
-        if fresh && self.in_flight.is_some() {
+        if is_at_scan_start && self.in_flight.is_some() {
             // Running requests belong to the pages in memory.
             return;
         }
-        if fresh {
+        if is_at_scan_start {
             // A page that was read before this watch began would miss the changes in between.
             self.scan.forget();
             known = self.sample.as_ref().map_or(0, |sample| sample.head);
@@ -124,8 +124,8 @@ impl Machine {
         });
     }
 
-    /// Several windows need exact progress answers, because a window without changes of mirrored keys ends only by
-    /// them. During a scan the watch is close to the current revision, and needs no windows.
+    /// How to divide the watch. Several windows need exact progress answers, because a window without changes of mirrored
+    /// keys ends only by them. During a scan the watch is close to the current revision, and needs no windows.
     fn watchers(&self) -> Watchers {
         match (self.watches_each_range, self.position.scan().is_none() && self.trusts_progress()) {
             (true, _) => Watchers::Ranges,
@@ -157,13 +157,13 @@ impl Machine {
 
     /// The user's role may not read the keys between the mapped ranges.
     pub(super) fn on_watch_denied(&mut self) {
-        let several = self.keyspace.spans(Side::Source).len() > 1;
+        let has_several_mappings = self.keyspace.spans(Side::Source).len() > 1;
         let version = self.sample.as_ref().map(|sample| sample.version.as_str()).unwrap_or_default();
-        if several && !progress_is_exact(version) {
+        if has_several_mappings && !progress_is_exact(version) {
             let release = if version.is_empty() { "which reports its status to root only" } else { version };
             return self.stop(Stop::RoleTooNarrow(format!("etcd {release}")));
         }
-        if several && !self.watches_each_range {
+        if has_several_mappings && !self.watches_each_range {
             self.watches_each_range = true;
             self.watch_number += 1;
             self.link = Link::Up;
@@ -174,17 +174,17 @@ impl Machine {
 
     pub(super) fn on_watch_answer(&mut self, response: Response) {
         self.silent_ticks = 0;
-        let known = self.sample.as_ref().map_or(0, |sample| sample.identity.cluster.0);
-        if response.cluster != known {
+        let sampled_cluster = self.sample.as_ref().map_or(0, |sample| sample.identity.cluster.0);
+        if response.cluster != sampled_cluster {
             // `etcd grpc-proxy` gives no ID where it has joined watches of several clients.
             self.lacks_progress_answers |= response.cluster == 0;
             return self.drop_source_connection();
         }
         self.lacks_progress_answers &= response.created;
         if let Some(Canceled { compacted, reason }) = &response.canceled {
-            let gone = *compacted > 0 || EtcdError::of(reason) == Some(EtcdError::Compacted);
+            let is_compacted = *compacted > 0 || EtcdError::of(reason) == Some(EtcdError::Compacted);
             self.drop_source_connection();
-            if gone {
+            if is_compacted {
                 self.needs_scan = true;
                 self.switches_endpoint = false;
             }
@@ -248,9 +248,10 @@ impl Machine {
                 self.lacks_progress_answers = self.trusts_progress();
                 return self.drop_source_connection();
             }
-            // etcd does not answer progress requests while watchers catch up, which happens ten times a second.
-            let hurries = self.goal.is_some() && self.trusts_progress();
-            if (self.scan.waits_for_progress || hurries) && self.assembler.ready() {
+            // The request is repeated with every tick, because etcd ignores it while watchers catch up, which happens ten
+            // times a second.
+            let waits_for_goal = self.goal.is_some() && self.trusts_progress();
+            if (self.scan.waits_for_progress || waits_for_goal) && self.assembler.ready() {
                 self.commands.push(Command::RequestProgress);
             }
         }
@@ -263,7 +264,7 @@ impl Machine {
     }
 }
 
-/// Whether the source is a different cluster than before, or its history is shorter.
+/// The reason to stop and count, if the source is a different cluster than before, or its history is shorter.
 pub(super) fn source_mismatch(baseline: Baseline, sample: &SourceSample) -> Option<CountReason> {
     let seen = sample.identity;
     let stored = baseline.identity?;
@@ -278,8 +279,9 @@ pub(super) fn source_mismatch(baseline: Baseline, sample: &SourceSample) -> Opti
         applied,
         Some(("its term", to_signed(stored.term), to_signed(seen.term))),
     ];
-    let fallen = counters.into_iter().flatten().find(|(_, before, now)| now < before);
-    fallen.map(|(what, before, now)| CountReason::SourceRewound(format!("{what} was {before} and is {now}")))
+    let decreased = counters.into_iter().flatten().find(|(_, before, now)| now < before);
+    decreased
+        .map(|(what, before, now)| CountReason::SourceRewound(format!("{what} was {before} and is {now}")))
 }
 
 /// What a checkpoint has recorded about the source.

@@ -8,7 +8,7 @@ use crate::config::QUIET_REVISIONS;
 use crate::engine::batch::gather;
 use crate::store::checkpoint::Position;
 
-/// Ticks without a change after which a scan is made to end a run: one second.
+/// Ticks without an answer of the watch before a [confirming scan](Machine::needs_confirming_scan): one second.
 const QUIET_TICKS: u32 = 10;
 
 impl Machine {
@@ -24,8 +24,9 @@ impl Machine {
         let leases = self.settings.config.leases;
         let batch = gather(&self.waiting, offset, &self.keyspace, leases, &self.limits);
         // If nothing else is waiting, everything up to the known revision is done.
-        let all = batch.done == self.waiting.len();
-        let revision = if all { batch.revision.max(self.assembler.known()) } else { batch.revision };
+        let takes_all_waiting = batch.done == self.waiting.len();
+        let revision =
+            if takes_all_waiting { batch.revision.max(self.assembler.known()) } else { batch.revision };
         let position = Position::Stream { revision, offset: batch.offset };
         self.commit(batch.ops, position, Effect::Stream(batch.done));
     }
@@ -48,10 +49,10 @@ impl Machine {
         if offset > 0 || self.link == Link::Down {
             return;
         }
-        let reached = self.goal.is_some_and(|goal| known.max(revision) >= goal);
+        let has_reached_goal = self.goal.is_some_and(|goal| known.max(revision) >= goal);
         let stored = self.stored.as_ref().map_or(revision, |(stored, _)| stored.position.revision());
-        let far = known - stored >= QUIET_REVISIONS;
-        if known > stored && (far || self.checkpoint_when_quiet || reached) {
+        let is_far_ahead = known - stored >= QUIET_REVISIONS;
+        if known > stored && (is_far_ahead || self.checkpoint_when_quiet || has_reached_goal) {
             return self.commit(
                 Vec::new(),
                 Position::Stream { revision: known, offset: 0 },
@@ -60,7 +61,7 @@ impl Machine {
         }
         // The new position is not worth a write: after a crash the mirror learns it again.
         self.position = Position::Stream { revision: known.max(revision), offset: 0 };
-        if reached && self.settings.mode == Mode::Once {
+        if has_reached_goal && self.settings.mode == Mode::Once {
             self.stop(Stop::Done);
         }
     }

@@ -132,14 +132,14 @@ impl Machine {
         }
     }
 
-    /// Finds out what became of the running transaction, from the owner and the checkpoint in the target. Both come
-    /// from the transaction's answer, or were read after a missing answer.
+    /// Finds out what became of the running transaction, from the owner and the checkpoint in the target. Both come from
+    /// the transaction's answer (`answered`), or were read after a missing answer.
     fn resolve_outcome(&mut self, owner: Option<&OwnKey>, checkpoint: Option<&OwnKey>, answered: bool) {
         if let Some(stop) = self.why_ownership_is_lost(owner, checkpoint) {
             return self.stop(stop);
         }
         let Some(flight) = &self.in_flight else { return self.confirm_checkpoint(checkpoint) };
-        let before = self.stored.as_ref().map(|(_, value)| value);
+        let previous_value = self.stored.as_ref().map(|(_, value)| value);
         match checkpoint {
             None => self.stop(Stop::CheckpointLost),
             Some(stored) if stored.value == flight.value => {
@@ -151,7 +151,7 @@ impl Machine {
             }
             // A repetition is safe: whichever of the two attempts comes first takes effect, and the other one finds a
             // new checkpoint.
-            Some(stored) if Some(&stored.value) == before => {
+            Some(stored) if Some(&stored.value) == previous_value => {
                 if self.stage != Stage::Running {
                     self.in_flight = None;
                     return;
@@ -241,8 +241,8 @@ impl Machine {
             Effect::BeforeCursor(done, offset) => self.done_before_cursor(done, offset),
             Effect::Page(done) | Effect::FilledEmptyRange(done) => self.done_with_page(done),
             Effect::Added(done) => {
-                let all = answer.is_some_and(|answer| answer.refused_adds() == 0);
-                self.done_adding(done, revision, all);
+                let all_were_added = answer.is_some_and(|answer| answer.refused_adds() == 0);
+                self.done_adding(done, revision, all_were_added);
             }
             Effect::PositionOnly => {}
         }
@@ -258,11 +258,11 @@ impl Machine {
             self.foreign.scan_ends();
         }
         if matches!(before, Position::Resync(_)) {
-            self.resynced = Some(self.since_scan());
+            self.resynced = Some(self.resync_summary());
         }
     }
 
-    fn since_scan(&self) -> Resynced {
+    fn resync_summary(&self) -> Resynced {
         let (why, before) = self.scan_start;
         Resynced {
             number: self.stats.scans,
@@ -292,7 +292,7 @@ impl Machine {
             (Refusal::TooManyOperations, _) => self.stop(Stop::TooFewOperations),
             (Refusal::TooLarge, Some(TargetRequest::TakeOver | TargetRequest::UpdateClaim)) => {
                 // The refused claims are either still to be written, or `take_over` has already put them into `own`.
-                let refused = self.claims().ok().flatten();
+                let refused = self.updated_claims().ok().flatten();
                 let stored = || self.own.claims.as_ref().map_or(0, |stored| stored.value.len());
                 let bytes = refused.map_or_else(stored, |claims| claims.len());
                 self.stop(Stop::ValueTooLarge { key: claims_key(), bytes });
