@@ -5,9 +5,9 @@
 use std::io;
 
 /// The bytes of a database, which are read at any offset.
-pub trait Pages {
+pub trait ReadAt {
     /// Reads exactly `length` bytes.
-    fn part(&self, offset: u64, length: usize) -> io::Result<Vec<u8>>;
+    fn read_bytes(&self, offset: u64, length: usize) -> io::Result<Vec<u8>>;
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +34,7 @@ pub struct Database<P> {
     page_size: u64,
     root: u64,
     freelist_page: u64,
-    database_bytes: u64,
+    allocated_bytes: u64,
 }
 
 /// Called for each entry of a bucket, in the order of the keys.
@@ -118,10 +118,11 @@ fn usize_at(bytes: &[u8], at: usize) -> Option<usize> {
     usize::try_from(u32_at(bytes, at)?).ok()
 }
 
-impl<P: Pages> Database<P> {
+impl<P: ReadAt> Database<P> {
     /// Opens the database in the first `file_bytes` bytes.
     pub fn open(file: P, file_bytes: u64) -> Result<Self, Damage> {
-        let meta = |offset: u64| Meta::parse(&file.part(offset, PAGE_HEADER_BYTES + META_BYTES + 8).ok()?);
+        let meta =
+            |offset: u64| Meta::parse(&file.read_bytes(offset, PAGE_HEADER_BYTES + META_BYTES + 8).ok()?);
         let first = meta(0);
         let second = match &first {
             Some(first) => meta(first.page_size),
@@ -135,13 +136,13 @@ impl<P: Pages> Database<P> {
             page_size,
             root,
             freelist_page,
-            database_bytes: page_count.saturating_mul(page_size),
+            allocated_bytes: page_count.saturating_mul(page_size),
         })
     }
 
     /// The size of all pages of the database, in bytes. A member's file may be longer.
     pub fn size(&self) -> u64 {
-        self.database_bytes
+        self.allocated_bytes
     }
 
     /// Checks the list of free pages, which no bucket refers to. With a damaged list, bbolt panics or overwrites pages in use.
@@ -167,7 +168,7 @@ impl<P: Pages> Database<P> {
                 all.get(skipped..)?.get(..count)?.iter().copied().map(u64::from_le_bytes).collect();
             numbers.sort_unstable();
             let may_be_free = |number: &u64| {
-                (2..self.database_bytes / self.page_size).contains(number) && !list_pages.contains(number)
+                (2..self.allocated_bytes / self.page_size).contains(number) && !list_pages.contains(number)
             };
             (numbers.is_sorted_by(|one, next| one < next) && numbers.iter().all(may_be_free)).then_some(())
         };
@@ -221,7 +222,7 @@ impl<P: Pages> Database<P> {
                 return Err(damaged());
             }
             let length = usize::try_from(length).map_err(|_| damaged())?;
-            Ok(self.file.part(begin, length)?)
+            Ok(self.file.read_bytes(begin, length)?)
         };
         let first = read(1)?;
         let page_count = u64::from(u32_at(&first, OVERFLOW_AT).ok_or_else(damaged)?) + 1;
@@ -248,7 +249,7 @@ struct Walk {
     is_reversed: bool,
 }
 
-impl<P: Pages> Bucket<'_, P> {
+impl<P: ReadAt> Bucket<'_, P> {
     /// Calls `each` for every entry, in the order of the keys.
     pub fn for_each(&self, each: &mut Each) -> Result<(), Damage> {
         self.visit(false, each).map(drop)

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use crate::change_log::Piece;
 use crate::listing::{Outline, list_change_files};
-use crate::store::{Kept, MAX_CONCURRENT_FILES, Store, StoreError};
+use crate::store::{MAX_CONCURRENT_FILES, Store, StoreError, StoredFile};
 use crate::timeline::{Backup, Timeline};
 use crate::watch_note::WatchNote;
 
@@ -26,7 +26,7 @@ pub struct Catalog {
     /// The timeline that was last seen comes last.
     pub timelines: Vec<Timeline>,
     /// Files that may be snapshots of other tools, the newest last.
-    pub foreign: Vec<Kept>,
+    pub foreign: Vec<StoredFile>,
     /// Unfinished files that are older than a day, as killed commands leave them.
     pub abandoned: Vec<String>,
     /// The manifests and notes that cannot be read, the oldest first. Without them retention keeps more, but a restore might get
@@ -96,7 +96,7 @@ impl Catalog {
 
     async fn with_small_files(store: &Store, outline: &Outline, wanted: impl Fn(&str) -> bool) -> Self {
         let mut catalog = Self::of(&outline.files);
-        let small_files: BTreeMap<&str, &Kept> = outline
+        let small_files: BTreeMap<&str, &StoredFile> = outline
             .files
             .iter()
             .filter(|file| file.name.ends_with(manifest::END) && file.bytes <= MAX_METADATA_BYTES)
@@ -155,7 +155,7 @@ impl Catalog {
     }
 
     /// The catalog as far as the names of the files show it, without manifests and notes.
-    pub fn of(files: &[Kept]) -> Self {
+    pub fn of(files: &[StoredFile]) -> Self {
         let mut timelines = BTreeMap::new();
         let mut others = Vec::new();
         for file in files {
@@ -190,7 +190,7 @@ impl Catalog {
 }
 
 /// Adds a file to its timeline, if Quorate has named it.
-fn add_to_timeline(timelines: &mut BTreeMap<String, Timeline>, file: &Kept) -> Option<()> {
+fn add_to_timeline(timelines: &mut BTreeMap<String, Timeline>, file: &StoredFile) -> Option<()> {
     if let Some(name) = quorate_report::backup::name::parse(&file.name) {
         let backup = Backup {
             file: file.name.clone(),
@@ -227,7 +227,7 @@ fn timeline_entry<'a>(
 /// The content of one of the `small_files` files, unless it is gone or damaged.
 async fn read_json<T: DeserializeOwned>(
     store: &Store,
-    small_files: &BTreeMap<&str, &Kept>,
+    small_files: &BTreeMap<&str, &StoredFile>,
     name: &str,
 ) -> Result<Option<T>, StoreError> {
     if !small_files.contains_key(name) {

@@ -12,7 +12,7 @@ use crate::catalog::Catalog;
 use crate::change_log::Piece;
 use crate::rebuild::RebuildError;
 use crate::recovery_chain::Missing;
-use crate::replay::{Moment, Replay};
+use crate::replay::{Replay, ReplayEnd};
 use crate::store::Store;
 use crate::timeline::{Backup, PIECE_SPAN, SECOND, Stretch, Timeline};
 
@@ -415,7 +415,7 @@ async fn revision_at(store: &Store, stretch: &Stretch<'_>, time: i64) -> Result<
     let first = pieces.iter().take(begun_count).rposition(|piece| piece.begins + SECOND <= time).unwrap_or(0);
     let before = first.checked_sub(1).and_then(|before| pieces.get(before));
     let start_revision = before.map_or(after, |piece| *piece.revisions.end());
-    let mut replay = Replay::new(start_revision, BTreeSet::new(), Moment::Time(time));
+    let mut replay = Replay::new(start_revision, BTreeSet::new(), ReplayEnd::Time(time));
     for piece in pieces.iter().take(begun_count + 1).skip(first) {
         let bytes = store.read(&piece.name).await.map_err(RebuildError::from)?;
         replay.add(&piece.name, &bytes, |_| Ok(()))?;

@@ -6,7 +6,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use quorate_client::compare::Record;
 use quorate_etcd::read_limits::LargestEntries;
 
-use crate::bolt::{Damage, Database, Pages};
+use crate::bolt::{Damage, Database, ReadAt};
 
 /// The bucket with a record for each change of a key.
 pub const KEYS: &[u8] = b"key";
@@ -130,7 +130,7 @@ pub fn revision(name: &[u8]) -> Option<(Revision, bool)> {
 }
 
 /// Calls `each` for every record: its name, its revision, whether its key was deleted, and its value.
-pub(crate) fn for_each_record<P: Pages>(
+pub(crate) fn for_each_record<P: ReadAt>(
     database: &Database<P>,
     mut each: impl FnMut(&[u8], Revision, bool, &[u8]) -> Result<(), Damage>,
 ) -> Result<(), Damage> {
@@ -150,7 +150,7 @@ pub(crate) fn add_to_hash(hash: u32, name: &[u8], value: &[u8]) -> u32 {
 }
 
 impl Contents {
-    pub fn of<P: Pages>(database: &Database<P>) -> Result<Self, Damage> {
+    pub fn of<P: ReadAt>(database: &Database<P>) -> Result<Self, Damage> {
         let mut contents = Self {
             revision: 1,
             compacted: 0,
@@ -228,7 +228,7 @@ impl Contents {
     }
 
     /// Summarizes the keys of the last revision. The hash is the one that reading all keys of a member with these data gives.
-    pub(crate) fn summarize_keys<P: Pages>(&self, database: &Database<P>) -> Result<KeySummary, Damage> {
+    pub(crate) fn summarize_keys<P: ReadAt>(&self, database: &Database<P>) -> Result<KeySummary, Damage> {
         let mut hash = 0;
         let mut largest = LargestEntries::default();
         self.for_each_key(database, |key, Record { value, lease, created, modified, version }| {
@@ -244,7 +244,7 @@ impl Contents {
     }
 
     /// Calls `each` for every key of the last revision.
-    pub fn for_each_key<P: Pages>(
+    pub fn for_each_key<P: ReadAt>(
         &self,
         database: &Database<P>,
         mut each: impl FnMut(Vec<u8>, Record),
@@ -260,7 +260,7 @@ impl Contents {
 
     /// The hash that a member with these data computes for the last revision, if its history is compacted up to
     /// `compacted` (`unsafeHashByRev` in server/storage/mvcc/hash.go).
-    pub fn hash<P: Pages>(&self, database: &Database<P>, compacted: i64) -> Result<u32, Damage> {
+    pub fn hash<P: ReadAt>(&self, database: &Database<P>, compacted: i64) -> Result<u32, Damage> {
         if compacted == self.compacted
             && let Some(hash) = self.hash
         {
@@ -282,7 +282,7 @@ impl Contents {
 }
 
 /// The leases of living keys.
-pub(crate) fn used_leases<P: Pages>(database: &Database<P>) -> Result<BTreeSet<i64>, Damage> {
+pub(crate) fn used_leases<P: ReadAt>(database: &Database<P>) -> Result<BTreeSet<i64>, Damage> {
     let mut leases = HashMap::new();
     for_each_record(database, |_, _, deleted, value| {
         let Leased { key, lease } = decode_record(value)?;
@@ -297,7 +297,7 @@ pub(crate) fn used_leases<P: Pages>(database: &Database<P>) -> Result<BTreeSet<i
 }
 
 /// The value in a record.
-pub fn value_of<P: Pages>(database: &Database<P>, record: &[u8]) -> Result<Vec<u8>, Damage> {
+pub fn value_of<P: ReadAt>(database: &Database<P>, record: &[u8]) -> Result<Vec<u8>, Damage> {
     let keys = database.bucket(KEYS)?.ok_or(Damage::Record)?;
     Ok(decode_record::<KeyValue>(&keys.get(record)?.ok_or(Damage::Record)?)?.value)
 }

@@ -12,10 +12,10 @@ use std::pin::pin;
 
 use futures::{Stream, TryStreamExt as _};
 
-use crate::bolt::{Damage, Pages as _};
+use crate::bolt::{Damage, ReadAt as _};
 use crate::contents::{Leased, Versioned, decode_record, for_each_record};
 use crate::inspect::Snapshot;
-use crate::replay::{Change, Moment, RebuildError, Replay};
+use crate::replay::{Change, RebuildError, Replay, ReplayEnd};
 use crate::restore::{KeyState, Wanted};
 use crate::store::PieceFile;
 
@@ -211,7 +211,7 @@ impl Deletions {
         let former_length = self.values.metadata()?.len();
         let mut recorder = Recorder::of(base, &self.prefix, after, &self.values)?;
         let mut replay =
-            Replay::new(after, base.contents.last_records.clone(), Moment::Revision(self.known_after));
+            Replay::new(after, base.contents.last_records.clone(), ReplayEnd::Revision(self.known_after));
         let mut pieces = pin!(pieces);
         let mut last_name = String::new();
         while let Some((name, bytes)) = pieces.try_next().await? {
@@ -285,7 +285,7 @@ impl Deletions {
     }
 
     fn read(&self, Span { offset, length }: Span) -> Result<Vec<u8>, Damage> {
-        Ok(self.values.part(offset, usize::try_from(length).map_err(|_| Damage::Record)?)?)
+        Ok(self.values.read_bytes(offset, usize::try_from(length).map_err(|_| Damage::Record)?)?)
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use ring::digest::{Context, SHA256};
 use tempfile::NamedTempFile;
 
-use crate::bolt::{Damage, Database, Pages};
+use crate::bolt::{Damage, Database, ReadAt};
 use crate::contents::Contents;
 use crate::metadata::Metadata;
 
@@ -128,8 +128,8 @@ pub enum InvalidSnapshot {
     Damaged(#[from] Damage),
 }
 
-impl Pages for File {
-    fn part(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+impl ReadAt for File {
+    fn read_bytes(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; length];
         self.read_exact_at(&mut bytes, offset)?;
         Ok(bytes)
@@ -273,7 +273,7 @@ mod tests {
 
     #[test]
     fn a_database_that_lost_only_free_pages_was_cut() {
-        use crate::bolt::{self, HEADER};
+        use crate::bolt::{self, PAGE_HEADER_BYTES};
 
         let file = NamedTempFile::new().unwrap();
         let mut writer = crate::bolt_writer::Writer::new(file.reopen().unwrap()).unwrap();
@@ -285,7 +285,7 @@ mod tests {
         // Both meta pages count one more page, which no bucket uses.
         let pages = bytes.len() / 4096 + 1;
         for page in bytes.chunks_mut(4096).take(2) {
-            let meta = &mut page[HEADER..];
+            let meta = &mut page[PAGE_HEADER_BYTES..];
             meta[40..48].copy_from_slice(&(pages as u64).to_le_bytes());
             let sum = bolt::meta_checksum(&meta[..56]);
             meta[56..64].copy_from_slice(&sum.to_le_bytes());

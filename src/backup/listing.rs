@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::change_log::Piece;
-use crate::store::{Kept, Store, StoreError};
+use crate::store::{Store, StoreError, StoredFile};
 
 /// A listing begins this many revisions early, to find the file that has a revision. If that fails, the margin is multiplied.
 const MARGIN_REVISIONS: i64 = 256;
@@ -13,7 +13,7 @@ const MARGIN_GROWTH: i64 = 32;
 /// The files of a store.
 #[derive(Default)]
 pub(crate) struct Outline {
-    pub(crate) files: Vec<Kept>,
+    pub(crate) files: Vec<StoredFile>,
     /// For each timeline of which changes were skipped, by the prefix of its names: the first revision of the last listed file.
     pub(crate) skipped: BTreeMap<String, i64>,
 }

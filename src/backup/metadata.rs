@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prost::Message;
 use quorate_etcd::users::MARKER;
 
-use crate::bolt::{Damage, Database, Pages};
+use crate::bolt::{Damage, Database, ReadAt};
 use crate::contents::{KEYS, decode_record};
 
 pub const LEASES: &[u8] = b"lease";
@@ -105,7 +105,7 @@ pub struct Metadata {
 
 impl Metadata {
     /// Reads every bucket but that of the keys, also unknown ones: etcd opens a database only if it can walk them all.
-    pub fn of<P: Pages>(database: &Database<P>) -> Result<Self, Damage> {
+    pub fn of<P: ReadAt>(database: &Database<P>) -> Result<Self, Damage> {
         let mut metadata = Self::default();
         for bucket in database.buckets()?.iter().filter(|bucket| *bucket != KEYS) {
             database.for_each(bucket, &mut |key, value| metadata.add(bucket, key, value))?;

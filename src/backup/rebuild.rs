@@ -22,7 +22,7 @@ use crate::contents::{
 use crate::inspect::{RunningSum, Snapshot};
 use crate::metadata::{ALARMS, Auth, Entries, LEASES, Lease};
 use crate::replay::{Change, Replay};
-pub use crate::replay::{Moment, RebuildError};
+pub use crate::replay::{RebuildError, ReplayEnd};
 pub use crate::store::PieceFile;
 
 /// How the new snapshot differs from what etcd had.
@@ -60,7 +60,7 @@ impl<'a> Rebuild<'a> {
     /// Reads the changes up to the point in time, and finds the living records.
     pub async fn plan(
         base: &'a Snapshot,
-        moment: Moment,
+        moment: ReplayEnd,
         pieces: impl Stream<Item = PieceFile>,
     ) -> Result<Self, RebuildError> {
         let contents = &base.contents;

@@ -54,7 +54,7 @@ pub(crate) enum Change<'a> {
 
 /// Where a replay ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum ReplayEnd {
     /// The end of this revision.
     Revision(i64),
     /// This time, in milliseconds since 1970.
@@ -63,7 +63,7 @@ pub enum Moment {
 
 #[derive(Clone)]
 pub(crate) struct Replay {
-    moment: Moment,
+    moment: ReplayEnd,
     /// The last revision that was replayed.
     pub(crate) revision: i64,
     /// Checksums of that revision's records, if all are known. The first file of a watch repeats the revision before it, which shows
@@ -74,7 +74,7 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    pub(crate) fn new(after: i64, last_checksums: BTreeSet<u32>, moment: Moment) -> Self {
+    pub(crate) fn new(after: i64, last_checksums: BTreeSet<u32>, moment: ReplayEnd) -> Self {
         Self { moment, revision: after, last_checksums, passed: false }
     }
 
@@ -142,11 +142,11 @@ impl Replay {
     /// Whether a revision is after the end of the replay. It was seen `at` a time; if `since` is not 0, it was made at any time since.
     fn is_after(&self, revision: i64, (at, since): (i64, i64)) -> Result<bool, RebuildError> {
         match self.moment {
-            Moment::Revision(last) => Ok(revision > last),
-            Moment::Time(time) if at > time && since != 0 && since < time => {
+            ReplayEnd::Revision(last) => Ok(revision > last),
+            ReplayEnd::Time(time) if at > time && since != 0 && since < time => {
                 Err(RebuildError::Unwatched(self.revision))
             }
-            Moment::Time(time) => Ok(at > time),
+            ReplayEnd::Time(time) => Ok(at > time),
         }
     }
 }

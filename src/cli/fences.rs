@@ -5,7 +5,7 @@ use quorate_client::error::error_message;
 use quorate_client::reached::Reached;
 use quorate_mirror::release::{AbandonedCopies, abandoned_copies};
 use quorate_mirror::switchover::fenced_keys::fenced_by;
-use quorate_plan::mirror::observed::using;
+use quorate_plan::mirror::observed::mirrors_using;
 
 use crate::connect::Host;
 use crate::problem::Problem;
@@ -18,7 +18,7 @@ pub(crate) async fn list_mirrors_with_id(host: &Host, cluster: &str, id: &str) -
         all => all?,
     };
     mirrors.retain(|mirror| mirror.spec.id == id);
-    Ok(using(&mirrors, &host.namespace, cluster))
+    Ok(mirrors_using(&mirrors, &host.namespace, cluster))
 }
 
 /// Reads the fences from a member, and returns the IDs of those for which no EtcdMirror is found.

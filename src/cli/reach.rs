@@ -2,6 +2,7 @@
 //! their URLs.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::fs::File;
 use std::io::Read as _;
 use std::ops::Deref;
@@ -14,18 +15,16 @@ use kube::api::ListParams;
 use quorate_api::cluster::ClusterState;
 use quorate_api::consistency::Dispute;
 use quorate_client::connect::{ConnectError, Dialer};
+use quorate_client::credentials::{check_cas, check_identity};
 use quorate_client::error::{EtcdError, classify, error_message};
 use quorate_client::reached::Reached;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
-use quorate_etcd::credential_files::{InvalidCredentialFile, certificates, key, password};
+use quorate_etcd::credential_files::{InvalidCredentialFile, certificates, check_name, key, password};
 use quorate_etcd::flags::METRICS_PORT;
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_plan::backup::manifests::discarded;
 use quorate_plan::names;
 use quorate_plan::observed::read_limits::read_limits;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::CertifiedKey;
 
 use crate::clusters;
 use crate::connect::{self, Host};
@@ -240,23 +239,23 @@ impl Endpoints {
     fn identity(&self) -> anyhow::Result<Option<ClientIdentity>> {
         let Some(authority) = &self.cacert else { return Ok(None) };
         let authority = read_cas(authority)?.into_bytes();
-        let (Some(certificate), Some(key_file)) = (&self.cert, &self.key) else {
+        let (Some(certificate_file), Some(key_file)) = (&self.cert, &self.key) else {
             return Ok(Some(ClientIdentity { authority, certificate: Vec::new(), key: Vec::new() }));
         };
-        if credential_file(certificate, certificates).is_err()
+        check_name(certificate_file).map_err(|why| Problem::Usage(why.to_string()))?;
+        if credential_file(certificate_file, certificates).is_err()
             && credential_file(key_file, certificates).is_ok()
         {
-            let what =
-                format!("--cert {} has no certificate, but --key has one: swap them", certificate.display());
+            let what = format!(
+                "--cert {} has no certificate, but --key has one: swap them",
+                certificate_file.display()
+            );
             return Err(Problem::Usage(what).into());
         }
-        let certificate = credential_file(certificate, certificates)?;
+        let certificate = credential_file(certificate_file, certificates)?;
         let key = credential_file(key_file, key)?;
-        if !is_pair(&certificate, &key) {
-            let what =
-                format!("{} is damaged, or is not the key of the certificate in --cert", key_file.display());
-            return Err(Problem::Usage(what).into());
-        }
+        check_identity(&certificate, &key)
+            .map_err(|why| unusable(why.file(certificate_file, key_file), why))?;
         Ok(Some(ClientIdentity { authority, certificate: certificate.into_bytes(), key: key.into_bytes() }))
     }
 }
@@ -268,22 +267,12 @@ pub(crate) fn hibernated_problem(cluster: &str) -> Problem {
 /// Reads a file with CAs, and fails if none can be used, because every member would then look down.
 fn read_cas(file: &Path) -> anyhow::Result<String> {
     let pem = credential_file(file, certificates)?;
-    let all = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten();
-    if rustls::RootCertStore::empty().add_parsable_certificates(all).0 == 0 {
-        return Err(Problem::Usage(format!(
-            "{} cannot be used: its certificates are damaged",
-            file.display()
-        ))
-        .into());
-    }
+    check_cas(&pem).map_err(|why| unusable(file, why))?;
     Ok(pem)
 }
 
-fn is_pair(certificate: &str, key: &str) -> bool {
-    let chain = CertificateDer::pem_slice_iter(certificate.as_bytes()).collect::<Result<Vec<_>, _>>();
-    let Ok(chain) = chain else { return false };
-    let Ok(key) = PrivateKeyDer::from_pem_slice(key.as_bytes()) else { return false };
-    CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()).is_ok()
+fn unusable(file: &Path, why: impl Display) -> Problem {
+    Problem::Usage(format!("{} cannot be used: {why}", file.display()))
 }
 
 /// Reads a certificate, key or credential as editors save it.
@@ -291,12 +280,13 @@ pub(crate) fn credential_file(
     file: &Path,
     parse: fn(&[u8]) -> Result<String, InvalidCredentialFile>,
 ) -> anyhow::Result<String> {
+    check_name(file).map_err(|why| Problem::Usage(why.to_string()))?;
     let mut bytes = Vec::new();
     let read = File::open(file).and_then(|file| file.take(MAX_CREDENTIAL_BYTES + 1).read_to_end(&mut bytes));
     if read.with_context(|| format!("could not read {}", file.display()))? as u64 > MAX_CREDENTIAL_BYTES {
         return Err(Problem::Usage(format!("{} is too long for credentials", file.display())).into());
     }
-    Ok(parse(&bytes).map_err(|why| Problem::Usage(format!("{} cannot be used: {why}", file.display())))?)
+    Ok(parse(&bytes).map_err(|why| unusable(file, why))?)
 }
 
 /// Reads the file of `--password-file`.

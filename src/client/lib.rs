@@ -3,6 +3,7 @@
 pub mod auth;
 pub mod compare;
 pub mod connect;
+pub mod credentials;
 pub mod error;
 pub mod guest;
 pub mod handshake;

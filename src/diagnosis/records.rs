@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 
 use prost::encoding::decode_varint;
-use quorate_backup::bolt::{Damage, Database, Pages};
+use quorate_backup::bolt::{Damage, Database, ReadAt};
 use quorate_backup::contents::{COMPACTED, KEYS, META, revision};
 use quorate_backup::metadata::LEASES;
 
@@ -71,8 +71,8 @@ impl Window {
     }
 }
 
-impl Pages for Backwards {
-    fn part(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+impl ReadAt for Backwards {
+    fn read_bytes(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let window = &mut *self.window.borrow_mut();
         if window.get(offset, length).is_none() {
             let precedes = |place: u64| (offset + 1..=offset + MAX_STEP_BYTES).contains(&place);
@@ -83,7 +83,9 @@ impl Pages for Backwards {
                 self.file.read_exact_at(&mut window.bytes, window.start)?;
             }
         }
-        window.get(offset, length).map_or_else(|| self.file.part(offset, length), |bytes| Ok(bytes.to_vec()))
+        window
+            .get(offset, length)
+            .map_or_else(|| self.file.read_bytes(offset, length), |bytes| Ok(bytes.to_vec()))
     }
 }
 

@@ -1,10 +1,14 @@
 //! Certificates and passwords in files as editors save them.
 
+use std::path::Path;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidCredentialFile {
     #[error("it is not a text file")]
     NoText,
-    #[error("it is binary (DER), not PEM; convert the certificate with `openssl x509 -inform der`")]
+    #[error(
+        "it is binary, not PEM; convert a certificate with `openssl x509 -inform der`, a key with `openssl pkey -inform der`, and a bundle with `openssl pkcs12`"
+    )]
     Binary,
     #[error("it has no certificate in PEM, which begins with -----BEGIN CERTIFICATE-----")]
     NoCertificate,
@@ -14,6 +18,19 @@ pub enum InvalidCredentialFile {
     NoKey,
     #[error("the key of the certificate has a passphrase; remove it with `openssl pkey`")]
     Encrypted,
+}
+
+/// A file's content stands where its name belongs. The message must not repeat the content, which may be a private key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "a certificate or key is given in place of a file's name; write it into a file, and give the path of that"
+)]
+pub struct ContentAsName;
+
+/// Checks that a path may be shown in a message: it is not PEM, neither plain nor in Base64 as in a Secret.
+pub fn check_name(file: &Path) -> Result<(), ContentAsName> {
+    let name = file.to_string_lossy();
+    if name.contains("-----BEGIN") || name.contains("LS0tLS1CRUdJT") { Err(ContentAsName) } else { Ok(()) }
 }
 
 /// The text of a file in UTF-8, or in UTF-16 with a byte-order mark, without the mark.
@@ -56,8 +73,10 @@ fn normalize_pem(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
     if matches!(bytes, [0x30, 0x81 | 0x82, ..]) {
         return Err(InvalidCredentialFile::Binary);
     }
+    // Text around the blocks may be in any encoding.
+    let (text, ..) = encoding_rs::UTF_8.decode(bytes);
     // A copy from YAML is indented.
-    Ok(text(bytes)?
+    Ok(text
         .split(['\n', '\r'])
         .map(str::trim)
         .filter(|line| !line.is_empty())
@@ -113,6 +132,7 @@ mod tests {
         for name in ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"] {
             assert!(key(&pem(name)).is_ok(), "{name}");
         }
+        assert!(certificates(b"# Z\xfcrich\n-----BEGIN CERTIFICATE-----\n").is_ok(), "a comment in Latin-1");
         assert_eq!(certificates(&pem("PRIVATE KEY")), Err(InvalidCredentialFile::NoCertificate));
         assert_eq!(certificates(&[0x30, 0x82, 1, 2]), Err(InvalidCredentialFile::Binary));
         assert_eq!(key(&pem("CERTIFICATE")), Err(InvalidCredentialFile::NoKey));

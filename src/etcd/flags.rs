@@ -278,7 +278,7 @@ pub fn quota(arguments: &[String]) -> Option<u64> {
 }
 
 /// The most entries between two snapshots of a member: the user's `--snapshot-count`, or else the highest that Quorate sets.
-pub fn most_entries_of_a_snapshot(extra: &BTreeMap<String, String>) -> u64 {
+pub fn max_snapshot_count(extra: &BTreeMap<String, String>) -> u64 {
     extra.get(SNAPSHOT_COUNT).and_then(|count| count.parse().ok()).unwrap_or(MAX_SNAPSHOT_COUNT)
 }
 

@@ -85,7 +85,7 @@ impl Version {
 
     /// Whether the data of this version can be stored in the format of the minor version below. Before 3.7.2 etcd may read
     /// an outdated snapshot for that (etcd pull request 22201).
-    pub fn can_go_down(self) -> bool {
+    pub fn supports_downgrade(self) -> bool {
         self.minor != Minor::V3_7 || self.patch >= 2
     }
 }

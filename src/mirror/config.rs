@@ -31,7 +31,7 @@ impl MirrorId {
         // The key `claims` is beside the mirrors' directories.
         let is_valid =
             (1..=MAX_ID_BYTES).contains(&name.len()) && name.bytes().all(is_allowed) && name != "claims";
-        if good { Ok(Self(name.to_owned())) } else { Err(InvalidMirrorId(name.to_owned())) }
+        if is_valid { Ok(Self(name.to_owned())) } else { Err(InvalidMirrorId(name.to_owned())) }
     }
 
     /// Full name of one of this mirror's own keys.

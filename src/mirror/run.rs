@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::MissedTickBehavior;
 
-use crate::client::compaction::{Heads, discarded, read_heads};
+use crate::client::compaction::{Heads, compacted_revision, read_heads};
 use crate::client::connect::{Access, Connection};
 use crate::client::denial::Denial;
 use crate::client::error::{ErrorKind, RequestError};
@@ -93,7 +93,7 @@ pub struct Report {
     /// Why the mirror has stopped, if it has.
     pub stopped: Option<Stop>,
     /// The compacted revision of the source; 0 if nothing was compacted, absent if unknown.
-    pub discarded: Option<i64>,
+    pub compacted_revision: Option<i64>,
 }
 
 impl Report {
@@ -107,9 +107,9 @@ impl Report {
     #[expect(clippy::cast_precision_loss, reason = "revisions are far below 2^53")]
     pub fn history_margin(&self) -> Option<f64> {
         let view = self.view.as_ref().filter(|view| view.phase == Phase::Stream)?;
-        let discarded = self.discarded?;
-        let before_checkpoint = (view.revision - discarded).max(0);
-        let history = view.head - discarded;
+        let compacted_revision = self.compacted_revision?;
+        let before_checkpoint = (view.revision - compacted_revision).max(0);
+        let history = view.head - compacted_revision;
         let has_caught_up = view.revision >= view.head;
         Some(if has_caught_up { 1.0 } else { (before_checkpoint as f64 / history.max(1) as f64).min(1.0) })
     }
@@ -278,8 +278,8 @@ async fn poll_compaction(source: &Access, keyspace: &Keyspace, shared_report: &S
     let mut attempt = 0;
     loop {
         clock.tick().await;
-        match discarded(source, (&connection, attempt), keyspace).await {
-            Ok(revision) => shared_report.read().discarded = Some(revision),
+        match compacted_revision(source, (&connection, attempt), keyspace).await {
+            Ok(revision) => shared_report.read().compacted_revision = Some(revision),
             Err(error) => {
                 tracing::debug!("cannot find out how much history the source has: {error}");
                 connection = Connection::default();
@@ -665,9 +665,10 @@ mod tests {
 
     #[test]
     fn history_is_left_as_long_as_the_checkpoint_is_not_overtaken() {
-        let margin = |phase, (discarded, revision, head): (i64, i64, i64)| {
+        let margin = |phase, (compacted_revision, revision, head): (i64, i64, i64)| {
             let view = Some(View { phase, revision, head, ..View::default() });
-            Report { view, discarded: Some(discarded), ..Report::default() }.history_margin()
+            Report { view, compacted_revision: Some(compacted_revision), ..Report::default() }
+                .history_margin()
         };
         for (revisions, expected) in [
             ((0, 100, 100), 1.0),

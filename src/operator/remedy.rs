@@ -45,7 +45,7 @@ pub(crate) fn remedy(refusal: &Status) -> String {
             .find(|(object_field, _)| cause.field.starts_with(object_field))
             .map(|(_, spec_field)| *spec_field)
     });
-    if let Some(quota) = after("exceeded quota: ") {
+    if let Some(quota) = word_after("exceeded quota: ") {
         // The apiserver names only the limits that are exceeded.
         let counts = [
             "count/",
@@ -65,7 +65,7 @@ pub(crate) fn remedy(refusal: &Status) -> String {
             "Raise the ResourceQuota {quota}, or request less in spec.resources or spec.storage.size."
         );
     }
-    if let Some(quota) = after("failed quota: ") {
+    if let Some(quota) = word_after("failed quota: ") {
         return format!(
             "The ResourceQuota {quota} needs requests and limits on every container: set them in spec.resources."
         );
@@ -87,10 +87,12 @@ pub(crate) fn remedy(refusal: &Status) -> String {
         return "Set spec.podTemplate.runAsUser to a user that the namespace allows, or change its policy."
             .to_owned();
     }
-    if let Some(webhook) = after("failed calling webhook ") {
+    if let Some(webhook) = word_after("failed calling webhook ") {
         return format!("The admission webhook {webhook} does not answer: check its server.");
     }
-    if let Some(policy) = after("admission webhook ").or_else(|| after("ValidatingAdmissionPolicy ")) {
+    if let Some(policy) =
+        word_after("admission webhook ").or_else(|| word_after("ValidatingAdmissionPolicy "))
+    {
         return format!("The admission policy {policy} refuses it: change what it names, or the policy.");
     }
     if message.contains("disruption budget") {

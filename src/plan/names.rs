@@ -58,9 +58,9 @@ pub(crate) const REPAIR: &str = "repair";
 pub(crate) const WHY: &str = "quorate.dev/why";
 /// Annotation on an EtcdMemberReplacement that the operator created: `true` if its member was only down, without known damage.
 /// spec.repair.maxPerHour counts these replacements.
-pub const COUNTED: &str = "quorate.dev/counted";
+pub const WAS_ONLY_DOWN: &str = "quorate.dev/counted";
 /// Annotation on an EtcdMemberReplacement that the operator created: `true` if its member shares a node or a zone with others.
-pub const APART: &str = "quorate.dev/apart";
+pub const SHARES_PLACE: &str = "quorate.dev/apart";
 /// Annotation on an EtcdMemberReplacement that the operator created: how its member has failed, if it has.
 pub(crate) const CAUSE: &str = "quorate.dev/cause";
 /// Annotation beside [`CAUSE`]: the node of the failed member.

@@ -345,7 +345,8 @@ async fn an_encrypted_backup_needs_its_key() {
     let file = files().find(|path| path.extension().is_some_and(|end| end == "db")).unwrap();
     let bytes = std::fs::read(&file).unwrap();
     assert!(
-        bytes.starts_with(b"age-encryption.org/v1\n") && !bytes.windows(8).any(|part| part == b"/secret/")
+        bytes.starts_with(b"age-encryption.org/v1\n")
+            && !bytes.windows(8).any(|read_bytes| read_bytes == b"/secret/")
     );
     let (code, said) = quorate(&["backup", "check", place]);
     assert!(code == Some(2) && said.contains("AGE_IDENTITY is not set"), "{said}");
@@ -383,11 +384,11 @@ async fn a_lasting_backup_outlives_the_regular_ones() {
 /// A damaged tree whose checksum is right, as from a faulty machine: no panic, and no endless walk.
 #[tokio::test]
 async fn damaged_pages_end_in_an_error() {
-    use quorate_backup::bolt::{Database, Pages};
+    use quorate_backup::bolt::{Database, ReadAt};
     use quorate_backup::contents::Contents;
     struct Memory(Vec<u8>);
-    impl Pages for Memory {
-        fn part(&self, offset: u64, length: usize) -> std::io::Result<Vec<u8>> {
+    impl ReadAt for Memory {
+        fn read_bytes(&self, offset: u64, length: usize) -> std::io::Result<Vec<u8>> {
             let from = usize::try_from(offset).unwrap();
             let bytes = self.0.get(from..from.saturating_add(length));
             bytes.map(<[u8]>::to_vec).ok_or_else(|| std::io::ErrorKind::UnexpectedEof.into())
@@ -465,7 +466,7 @@ async fn a_bucket_is_used_like_a_folder() {
     drop(rustls::crypto::ring::default_provider().install_default());
     let store = Store::open("s3://backups/etcd", &settings).unwrap();
     for refused in [false, true] {
-        let done = store.keep(store.begin().unwrap(), "main.db", false, |_, _| ()).await;
+        let done = store.commit(store.begin().unwrap(), "main.db", false, |_, _| ()).await;
         assert_eq!(matches!(done, Err(StoreError::Exists(_))), refused, "{done:?}");
     }
     // What a bucket refuses is told in its own words.

@@ -9,7 +9,7 @@ use prost::Message as _;
 use quorate_backup::change_log::{LogEntry, text};
 use quorate_backup::inspect::{Snapshot, inspect, inspect_member_file};
 use quorate_backup::metadata::Auth;
-use quorate_backup::rebuild::{Edits, Moment, Rebuild};
+use quorate_backup::rebuild::{Edits, Rebuild, ReplayEnd};
 use quorate_real_etcd::etcd::{Etcd, Settings};
 use quorate_support::fuzz::fuzz;
 use rand::rngs::StdRng;
@@ -63,7 +63,7 @@ fn replace(file: &mut NamedTempFile, bytes: &[u8]) {
 }
 
 /// Whether a snapshot is written. It is read again, as `backup fetch` does.
-fn rebuilds(base: &Snapshot, changes: Option<&[u8]>, moment: Moment, into: &mut NamedTempFile) -> bool {
+fn rebuilds(base: &Snapshot, changes: Option<&[u8]>, moment: ReplayEnd, into: &mut NamedTempFile) -> bool {
     let pieces = || stream::iter(changes.map(|bytes| Ok(("changes".to_owned(), bytes.to_vec()))));
     let edits =
         Edits { drop_alarms: true, auth: Some(Auth::On { user: "client".to_owned() }), ..Edits::default() };
@@ -100,7 +100,7 @@ async fn no_damage_to_a_database_causes_a_panic_a_loop_or_great_memory() {
         }
         replace(&mut file, &bytes);
         inspect_member_file(file.path())
-            .is_ok_and(|base| rebuilds(&base, None, Moment::Revision(base.contents.revision), &mut into))
+            .is_ok_and(|base| rebuilds(&base, None, ReplayEnd::Revision(base.contents.revision), &mut into))
     });
 }
 
@@ -132,7 +132,8 @@ async fn no_damage_to_changes_causes_a_panic_a_loop_or_great_memory() {
             }
         }
         bytes.extend(Sha256::digest(&bytes).as_slice());
-        let moment = if random.random_bool(0.5) { Moment::Time(1008) } else { Moment::Revision(i64::MAX) };
+        let moment =
+            if random.random_bool(0.5) { ReplayEnd::Time(1008) } else { ReplayEnd::Revision(i64::MAX) };
         rebuilds(&base, Some(&bytes), moment, &mut into)
     });
 }

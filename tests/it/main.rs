@@ -12,6 +12,7 @@ mod bad_input;
 mod bad_input_files;
 mod chart;
 mod crds;
+mod credential_files;
 mod diagnosis;
 mod edits;
 mod examples;

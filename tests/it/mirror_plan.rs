@@ -28,7 +28,7 @@ use crate::mirror_fixtures::{
 };
 
 /// The observations after the apiserver has carried out the plan.
-fn carried_out(observed: &Observed, plan: &Plan) -> Observed {
+fn config_in_effect(observed: &Observed, plan: &Plan) -> Observed {
     let mut after = observed.clone();
     for ensure in &plan.ensure {
         if let MirrorWrite::Apply { kind, manifest } = ensure {
@@ -48,7 +48,7 @@ fn file(plan: &Plan) -> AgentConfig {
 fn answering(desired: &Desired, answer: AgentStatus) -> Observed {
     let first = ready_to_start();
     let plan = decide(desired, &first);
-    let mut observed = carried_out(&first, &plan);
+    let mut observed = config_in_effect(&first, &plan);
     let config = file(&plan);
     let pod = AgentPod {
         uid: "uid-of-pod".to_owned(),
@@ -345,7 +345,7 @@ fn the_agent_is_one_restricted_pod_of_the_operators_image() {
 fn unchanged_objects_are_not_written_again() {
     let desired = desired(&json!({}));
     let first = decide(&desired, &ready_to_start());
-    let second = decide(&desired, &carried_out(&ready_to_start(), &first));
+    let second = decide(&desired, &config_in_effect(&ready_to_start(), &first));
     assert_eq!(second.ensure, []);
     assert_eq!(second.fingerprint, first.fingerprint);
 }
@@ -354,7 +354,7 @@ fn unchanged_objects_are_not_written_again() {
 #[test]
 fn a_field_removed_from_the_spec_is_a_difference() {
     let with = json!({"agent": {"podTemplate": {"nodeSelector": {"disk": "ssd"}}}});
-    let observed = carried_out(&ready_to_start(), &decide(&desired(&with), &ready_to_start()));
+    let observed = config_in_effect(&ready_to_start(), &decide(&desired(&with), &ready_to_start()));
     let without = decide(&desired(&json!({})), &observed);
     let agent = manifest(&without, ObjectKind::Deployment, "dc-agent");
     assert_eq!(agent["spec"]["template"]["spec"]["nodeSelector"], json!({"kubernetes.io/os": "linux"}));
@@ -368,7 +368,7 @@ fn a_field_removed_from_the_spec_is_a_difference() {
 #[test]
 fn the_apiservers_defaults_are_no_difference_but_a_manual_edit_is() {
     let desired = desired(&json!({"agent": {"resources": {"requests": {"cpu": "0.1"}, "limits": {}}}}));
-    let mut observed = carried_out(&ready_to_start(), &decide(&desired, &ready_to_start()));
+    let mut observed = config_in_effect(&ready_to_start(), &decide(&desired, &ready_to_start()));
     let key = (ObjectKind::Deployment, "dc-agent".to_owned());
     let typed: k8s_openapi::api::apps::v1::Deployment =
         serde_json::from_value(observed.children[&key].clone()).unwrap();
@@ -489,7 +489,7 @@ fn a_paused_mirror_keeps_its_agent_and_a_stopped_one_does_not() {
     assert_eq!(format!("{:?}", paused.ensure), "[apply ConfigMap dc-agent, touch dc-agent-1]");
     let stopped = decide(&desired(&json!({"state": "Stopped"})), &observed);
     assert_eq!(manifest(&stopped, ObjectKind::Deployment, "dc-agent")["spec"]["replicas"], 0);
-    let mut gone = carried_out(&observed, &stopped);
+    let mut gone = config_in_effect(&observed, &stopped);
     (gone.pods, gone.answer) = (BTreeMap::new(), None);
     assert_eq!(decide(&desired(&json!({"state": "Stopped"})), &gone).ensure, []);
 }
@@ -546,13 +546,13 @@ fn a_cluster_of_another_namespace_is_used_only_with_consent_and_through_a_copy_o
     }
 
     // The owner withdraws the consent: the agent is stopped.
-    let mut running = carried_out(&observed, &plan);
+    let mut running = config_in_effect(&observed, &plan);
     running.clusters.insert("south".to_owned(), ClusterSeen::NoConsent);
     let stopped = decide(&desired, &running);
     assert_eq!(manifest(&stopped, ObjectKind::Deployment, "dc-agent")["spec"]["replicas"], 0);
     // The copied keys are deleted as well, and only once.
     assert_eq!(manifest(&stopped, ObjectKind::Secret, "dc-agent-south").get("data"), None);
-    assert_eq!(decide(&desired, &carried_out(&running, &stopped)).ensure, []);
+    assert_eq!(decide(&desired, &config_in_effect(&running, &stopped)).ensure, []);
 }
 
 #[test]
@@ -618,7 +618,7 @@ fn no_agent_runs_with_a_foreign_config_map_secret_or_deployment() {
     let desired = desired(&elsewhere);
     let mut fresh = ready_to_start();
     fresh.clusters.insert("south".to_owned(), ClusterSeen::Formed(main_cluster("storage")));
-    let running = carried_out(&fresh, &decide(&desired, &fresh));
+    let running = config_in_effect(&fresh, &decide(&desired, &fresh));
     let others = [json!([]), json!([{"uid": "uid-of-ours"}]), json!([{"uid": "other", "controller": true}])];
     for (kind, name) in [
         (ObjectKind::ConfigMap, "dc-agent"),
@@ -665,7 +665,7 @@ fn each_write_requires_the_observed_resource_version() {
     let (stopped, desired) = (desired(&json!({"state": "Stopped"})), desired(&json!({})));
     let version = |plan: &Plan, kind| manifest(plan, kind, "dc-agent")["metadata"]["resourceVersion"].clone();
     let first = decide(&desired, &ready_to_start());
-    let mut observed = carried_out(&ready_to_start(), &first);
+    let mut observed = config_in_effect(&ready_to_start(), &first);
     for kind in [ObjectKind::ConfigMap, ObjectKind::Deployment] {
         assert_eq!(version(&first, kind), "1", "no {kind} has it");
         let child = observed.children.get_mut(&(kind, "dc-agent".to_owned())).unwrap();
@@ -684,7 +684,7 @@ fn each_write_requires_the_observed_resource_version() {
 #[test]
 fn a_missing_pod_of_the_agent_is_reported_with_the_apiservers_message() {
     let desired = desired(&json!({}));
-    let mut observed = carried_out(&ready_to_start(), &decide(&desired, &ready_to_start()));
+    let mut observed = config_in_effect(&ready_to_start(), &decide(&desired, &ready_to_start()));
     let agent = observed.children.get_mut(&(ObjectKind::Deployment, "dc-agent".to_owned())).unwrap();
     agent["status"] = json!({"conditions": [
         {"type": "Progressing", "status": "True", "reason": "NewReplicaSetCreated", "message": "Created"},
@@ -1138,7 +1138,7 @@ fn large_numbers_are_grouped() {
 /// The data of `dc-active` after an agent's answer; `None` if there is no such ConfigMap.
 fn published(desired: &Desired, mut observed: Observed, answer: Option<AgentStatus>) -> Option<Value> {
     observed.answer = answer.map(Ok);
-    let after = carried_out(&observed, &decide(desired, &observed));
+    let after = config_in_effect(&observed, &decide(desired, &observed));
     Some(after.children.get(&(ObjectKind::ConfigMap, "dc-active".to_owned()))?["data"].clone())
 }
 
@@ -1308,7 +1308,7 @@ fn nothing_of_a_site_that_is_given_up_is_required_and_it_can_return() {
         };
         assert!(file(&plan).sites.iter().all(reaches), "a site that answers must be noticed");
 
-        let complete = Observed { children: carried_out(&observed, &plan).children, ..with_roots() };
+        let complete = Observed { children: config_in_effect(&observed, &plan).children, ..with_roots() };
         let returned = decide(&desired(&spec), &complete);
         assert_eq!((mounted_secrets(&returned).len(), returned.findings.len()), (4, 0));
     }

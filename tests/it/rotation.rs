@@ -130,7 +130,7 @@ impl Secrets {
         Credentials {
             authority: SecretState::Usable(self.read()),
             leafs: states.collect(),
-            looked_at: self.now,
+            read_at: self.now,
             presented: Self::members().into_iter().map(|member| (member, seen)).collect(),
             ..Credentials::default()
         }
@@ -483,7 +483,7 @@ fn a_new_cluster_waits_for_the_kept_ca_and_a_running_one_reports_another() {
     let planned = |kept_ca, authority| {
         let mut observed = quorate_fixtures::nothing();
         observed.credentials =
-            Credentials { kept_ca: Some(kept_ca), authority, looked_at: start(), ..Credentials::default() };
+            Credentials { kept_ca: Some(kept_ca), authority, read_at: start(), ..Credentials::default() };
         observed
             .record
             .bootstrap
@@ -562,14 +562,14 @@ fn a_certificate_is_revoked_with_its_holder_and_stays_so_until_it_expires() {
         (vec![], true, false),
     ] {
         let mut ledger = recorded.clone();
-        ledger.end_users(&users, |_| is_kept, start());
-        ledger.end_users(&[user("u1", Some("1"))], |_| false, start());
-        ledger.end_mirrors(Some(&"other, shop".to_owned()), start());
+        ledger.revoke_users(&users, |_| is_kept, start());
+        ledger.revoke_users(&[user("u1", Some("1"))], |_| false, start());
+        ledger.revoke_mirrors(Some(&"other, shop".to_owned()), start());
         assert_eq!([ledger.is_revoked(&own), ledger.is_revoked(&mirrors)], [is_revoked, false], "{users:?}");
     }
-    recorded.end_mirrors(None, start());
+    recorded.revoke_mirrors(None, start());
     assert_eq!([recorded.is_revoked(&own), recorded.is_revoked(&mirrors)], [false, true]);
-    recorded.end_mirrors(None, start() + hours(25));
+    recorded.revoke_mirrors(None, start() + hours(25));
     assert_eq!(recorded, Ledger::default());
 }
 
@@ -581,7 +581,7 @@ fn a_namespace_that_fills_the_ledger_loses_only_its_own_revocations() {
     for _ in 0..2700 {
         ledger.record(&Holder::mirror(&long, &long), &client_certificate(&ca));
     }
-    ledger.end_mirrors(None, start());
+    ledger.revoke_mirrors(None, start());
     let bytes =
         json!(ledger).to_string().len() + revocation_list(&ledger, Some(&ca.pair), start()).unwrap().len();
     assert!(ledger.is_revoked(&first) && ledger.revoked().count() < 2700 && bytes < 1_000_000, "{bytes}");

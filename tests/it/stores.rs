@@ -126,3 +126,12 @@ async fn the_identity_of_a_pod_is_used_only_where_it_is_asked_for() {
         assert!(output.contains(words) && headers.is_empty(), "{output}{headers}");
     }
 }
+
+#[test]
+fn a_missing_directory_does_not_become_a_file() {
+    let parent = tempfile::tempdir().unwrap();
+    let place = format!("{}/new/", parent.path().display());
+    let (code, output) =
+        crate::program::quorate(&["backup", "save", "--endpoints=http://127.0.0.1:1", &place]);
+    assert!(code != Some(0) && output.contains("nor a directory that exists"), "{output}");
+}

@@ -72,7 +72,7 @@ fn each_mistake_is_rejected_with_its_own_sentence() {
         );
     }
     let rejected = restore(&json!({"store": store()}), &json!({"phase": "Rejected"}));
-    assert_eq!(step(&rejected, &usual(), 0), Next::Rest);
+    assert_eq!(step(&rejected, &usual(), 0), Next::Idle);
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn an_etcd_backup_means_its_own_file_and_never_the_newest() {
     };
     assert_reports(&with(json!({})), Phase::Rejected, "no verified backup");
     let last = json!({"file": "own.db", "time": "", "revision": 7, "keys": 3, "size": "", "proof": ""});
-    let Next::Check([pod, _]) = with(json!({"last": last})) else { panic!("no Pod") };
+    let Next::BeginTest([pod, _]) = with(json!({"last": last})) else { panic!("no Pod") };
     assert!(
         pod.to_string().contains("/backups/own.db") && !pod.to_string().contains("--from-changes"),
         "{pod}"
@@ -94,7 +94,7 @@ fn an_etcd_backup_means_its_own_file_and_never_the_newest() {
 
 /// The Pod that checks the backup, once etcd serves there. The init container has ended with this termination message.
 fn served(restore: &EtcdRestore, message: &str) -> Observed {
-    let Next::Check([mut pod, _]) = step(restore, &usual(), 0) else {
+    let Next::BeginTest([mut pod, _]) = step(restore, &usual(), 0) else {
         unreachable!("the check begins with a Pod")
     };
     assert!(
@@ -120,7 +120,7 @@ fn a_time_is_pinned_by_its_revision() {
     let Next::Pin(backup) = step(&asked, &observed, 1) else { panic!("not pinned") };
     assert_eq!((backup.file.as_deref(), backup.revision), (Some("a.db"), Some(7)));
     let moved = restore(&json!({"store": {"claimName": "other"}}), &json!({}));
-    assert!(matches!(step(&moved, &observed, 1), Next::EndCheck(_)), "the Pod has tried another backup");
+    assert!(matches!(step(&moved, &observed, 1), Next::EndTest(_)), "the Pod has tried another backup");
 }
 
 #[test]
@@ -214,9 +214,9 @@ fn latest_waits_for_the_last_writes() {
         ..usual()
     };
     assert_reports(&step(&asked, &observed, 0), Phase::Checking, "the last writes");
-    assert!(matches!(step(&asked, &observed, 1), Next::Check(_)));
+    assert!(matches!(step(&asked, &observed, 1), Next::BeginTest(_)));
     asked.metadata.annotations =
         Some([(quorate_plan::names::AWAIT_REVISION.to_owned(), "306".to_owned())].into());
-    let Next::Check([pod, _]) = step(&asked, &observed, 0) else { panic!("no Pod") };
+    let Next::BeginTest([pod, _]) = step(&asked, &observed, 0) else { panic!("no Pod") };
     assert!(pod.to_string().contains(r#"{"name":"QUORATE_AWAIT_REVISION","value":"306"}"#), "{pod}");
 }

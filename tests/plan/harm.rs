@@ -17,7 +17,7 @@ use quorate_plan::manifests::volume::{VolumeRecord, record};
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::member_volume::{Volume, VolumeState};
 use quorate_plan::observed::node::NodeState;
-use quorate_plan::observed::record::INCARNATIONS;
+use quorate_plan::observed::record::MAX_BOOTSTRAP_ATTEMPTS;
 use quorate_plan::observed::replacement::Replacement;
 use quorate_plan::observed::{Inputs, Observed};
 use quorate_plan::ownership::Holder;
@@ -264,7 +264,7 @@ fn a_cluster_from_a_backup_has_not_started_empty_beside_kept_data() {
     };
     assert!(!is_stalled(&from, 0, Value::Null), "it is being restored");
     assert!(!is_stalled(&json!({}), 0, json!({"clusterID": "1", "contents": "", "file": "a.db"})));
-    assert!(!is_stalled(&json!({}), INCARNATIONS, Value::Null), "it was restored in place");
+    assert!(!is_stalled(&json!({}), MAX_BOOTSTRAP_ATTEMPTS, Value::Null), "it was restored in place");
     assert!(is_stalled(&json!({}), 0, Value::Null), "startFrom was removed before the restore");
     assert!(is_stalled(&from, 0, json!({"clusterID": "1", "contents": ""})), "the store was empty");
 }

@@ -14,7 +14,7 @@ use quorate_plan::installation::Installation;
 use quorate_plan::manifests::canary::canary_manifest;
 use quorate_plan::manifests::guard::mounted;
 use quorate_plan::manifests::pod::{PodIdentity, pod, template_hash};
-use quorate_plan::restore::pods::Model;
+use quorate_plan::restore::pods::CommandPodTemplate;
 use quorate_plan::{mirror, restore};
 use serde_json::{Value, json};
 
@@ -43,10 +43,10 @@ fn schedule(template: &Value) -> Task {
     object::<EtcdBackupSchedule>("EtcdBackupSchedule", &spec).task()
 }
 
-fn model(cluster: &EtcdCluster) -> Model<'_> {
+fn model(cluster: &EtcdCluster) -> CommandPodTemplate<'_> {
     let member = pod(&Desired::of(cluster, &installation()).unwrap(), &PodIdentity::any("main-0"));
     let member = serde_json::from_value::<Pod>(member).unwrap().spec.unwrap();
-    Model { cluster, member, image: "q:1".to_owned() }
+    CommandPodTemplate { cluster, member, image: "q:1".to_owned() }
 }
 
 /// One Pod or template of each kind. The agent of a mirror belongs to no cluster, and has the same settings in its own spec.
@@ -73,7 +73,7 @@ fn all_pods() -> Vec<(&'static str, Value)> {
     let asked = json!({"clusterRef": {"name": "main"}, "from": {"store": {"claimName": "backups"}}});
     let seen = restore::plan::Observed { cluster: Some(cluster.clone()), ..Default::default() };
     let check = restore::plan::next(&object("EtcdRestore", &asked), &seen, &installation, now);
-    let (Some(RestoreTestStep::Begin([test, _])), restore::plan::Next::Check([check, _])) = (test, check)
+    let (Some(RestoreTestStep::Begin([test, _])), restore::plan::Next::BeginTest([check, _])) = (test, check)
     else {
         unreachable!("both begin with a Pod")
     };

@@ -97,7 +97,7 @@ fn a_repair_waits_briefly_while_a_crash_looping_pod_does_not_report_its_failure(
     let mut restarting = healthy();
     restarting.survey.remove("main-1");
     let pod = restarting.pods.get_mut("main-1").unwrap();
-    (pod.ready, pod.last_called_ready) = (false, false);
+    (pod.ready, pod.kubelet_said_ready) = (false, false);
     let mut failed = restarting.clone();
     failed.pods.get_mut("main-1").unwrap().last_exit =
         Some(GuardReport { cause: Some("DataLost".to_owned()), ..GuardReport::default() });

@@ -10,7 +10,7 @@ use quorate_plan::tls::credentials::Acceptance;
 use quorate_plan::users::changes::{Taken, Wanted, changes_to_remove, changes_to_update, owned_users};
 use quorate_plan::users::consent::{MAX_USERS, Refusal, Verdict, consents, judge_all};
 use quorate_plan::users::secret;
-use quorate_plan::users::status::{Circumstances, InEtcd, InSecret, Obstacle, status};
+use quorate_plan::users::status::{InEtcd, Obstacle, SecretOutcome, UserChecks, status};
 use quorate_plan::users::usage::{Meter, Ranges, Size, Usage, restrict_over_budget};
 use serde_json::{Value, json};
 
@@ -320,20 +320,20 @@ fn only_the_namespace_over_its_budget_loses_writes() {
 #[test]
 fn what_etcd_cannot_keep_apart_and_a_budget_without_effect_are_in_the_status() {
     let present = InEtcd::Present { cluster_id: "1".to_owned(), is_enforced: true, is_fenced: false };
-    let (usual, leased) = (Circumstances::default(), |leased| Some(Size { bytes: 1, leased }));
+    let (usual, leased) = (UserChecks::default(), |leased| Some(Size { bytes: 1, leased }));
     for (password, circumstances, reason, words) in [
         (true, usual, "Healthy", None),
-        (false, Circumstances { has_signed_tokens: true, size: leased(999), ..usual }, "Healthy", None),
+        (false, UserChecks { has_signed_tokens: true, size: leased(999), ..usual }, "Healthy", None),
         (
             true,
-            Circumstances { has_signed_tokens: true, ..usual },
+            UserChecks { has_signed_tokens: true, ..usual },
             "Healthy",
             Some("ends all logins with a password"),
         ),
-        (false, Circumstances { size: leased(1000), ..usual }, "Healthy", Some("Use more leases")),
+        (false, UserChecks { size: leased(1000), ..usual }, "Healthy", Some("Use more leases")),
         (
             false,
-            Circumstances { unmeasured: Some("no answer"), ..usual },
+            UserChecks { unmeasured: Some("no answer"), ..usual },
             "NotEnforced",
             Some("cannot be measured: no answer"),
         ),
@@ -341,7 +341,7 @@ fn what_etcd_cannot_keep_apart_and_a_budget_without_effect_are_in_the_status() {
         let mut app = user("shop", "app", &json!([{"prefix": "/shop/"}]));
         app.spec.password = password;
         let now = Timestamp::UNIX_EPOCH;
-        let found = status(&app, None, &present, &InSecret::Written(Some(now)), circumstances, now);
+        let found = status(&app, None, &present, &SecretOutcome::Written(Some(now)), circumstances, now);
         let more =
             found.conditions[0].message.strip_prefix("The user shop/app has its permissions.").unwrap();
         assert_eq!(found.reason.as_deref(), Some(reason));
@@ -363,8 +363,8 @@ fn a_user_does_not_become_ready_before_the_members_accept_its_ca() {
         (&Acceptance::Refused, "CertificateRefused"),
         (&unknown, "ClusterNotReady"),
     ] {
-        let circumstances = Circumstances { acceptance: Some(acceptance), ..Circumstances::default() };
-        let found = status(&app, None, &present, &InSecret::Written(Some(now)), circumstances, now);
+        let circumstances = UserChecks { acceptance: Some(acceptance), ..UserChecks::default() };
+        let found = status(&app, None, &present, &SecretOutcome::Written(Some(now)), circumstances, now);
         assert_eq!(found.reason.as_deref(), Some(reason), "{acceptance:?}");
         app.status = Some(found);
     }
@@ -384,8 +384,8 @@ fn a_new_certificate_is_not_ready_because_the_one_before_was() {
         (&outage, Acceptance::Unknown, 3, "Healthy"),
         (&outage, Acceptance::Unknown, 4, "ClusterNotReady"),
     ] {
-        let circumstances = Circumstances { acceptance: Some(&acceptance), ..Circumstances::default() };
-        let secret = InSecret::Written(Timestamp::from_second(ends).ok());
+        let circumstances = UserChecks { acceptance: Some(&acceptance), ..UserChecks::default() };
+        let secret = SecretOutcome::Written(Timestamp::from_second(ends).ok());
         let found = status(&app, None, etcd, &secret, circumstances, now);
         assert_eq!(found.reason.as_deref(), Some(reason));
         app.status = Some(found);

@@ -15,7 +15,7 @@ use quorate_plan::desired::{Desired, settings};
 use quorate_plan::invariants::violation;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::observed::Observed;
-use quorate_plan::rules::{plan, plan_beside};
+use quorate_plan::rules::{plan, plan_with_findings};
 use quorate_plan::status::status;
 use quorate_plan::tls::credentials::SecretProblem;
 use serde_json::json;
@@ -86,7 +86,7 @@ fn beside_each_stalled_reason_a_remedy_runs_or_the_status_names_the_blocker() {
         let mut blockers = Vec::new();
         for reason in ClusterReason::ALL.iter().copied() {
             let problem = Finding::stalled(reason, "A problem.");
-            let plan = plan_beside(&desired, &observed, vec![problem]);
+            let plan = plan_with_findings(&desired, &observed, vec![problem]);
             assert_eq!(violation(&desired, &observed, &plan), None, "{case}, {reason}");
             let defragments = plan.record.as_ref().is_some_and(|record| record.defragmentation.is_some());
             if defragments || matches!(plan.step, Some(Step::Restart(_))) {

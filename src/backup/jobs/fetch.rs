@@ -108,7 +108,7 @@ impl FetchJob<'_> {
             self.write_instructions(&json!({"bump": bump})).await?;
             written.first_revision = first;
         }
-        self.directory().keep(temp_file, self.name(), true, |_, _| ()).await?;
+        self.directory().commit(temp_file, self.name(), true, |_, _| ()).await?;
         Ok(written)
     }
 

@@ -13,7 +13,7 @@ use crate::change_log::Piece;
 use crate::choose::{Choice, Refusal, Request, Target, choose_state};
 use crate::follow::NOTE_INTERVAL;
 use crate::inspect::{RunningSum, Snapshot, add_checksum, inspect_with};
-use crate::rebuild::{Edits, Moment, Rebuild, has_all_leases};
+use crate::rebuild::{Edits, Rebuild, ReplayEnd, has_all_leases};
 use crate::recovery::decisive_unread;
 use crate::series::Series;
 use crate::store::{Local, Store, StoreError};
@@ -181,7 +181,7 @@ impl Location {
         into: &NamedTempFile,
     ) -> Result<u32, JobError> {
         let Changes { pieces, revision } = changes;
-        let rebuild = Rebuild::plan(base, Moment::Revision(revision), self.store.pieces(pieces)).await?;
+        let rebuild = Rebuild::plan(base, ReplayEnd::Revision(revision), self.store.pieces(pieces)).await?;
         let reached = rebuild.revision;
         if reached != revision {
             return Err(JobError::Refused(format!(

@@ -335,7 +335,7 @@ async fn store_snapshot(
     temp_file: NamedTempFile,
     manifest: &Manifest,
 ) -> Result<(), JobError> {
-    match place.store.keep(temp_file, &manifest.file, manifest.proven, (place.progress)("written")).await {
+    match place.store.commit(temp_file, &manifest.file, manifest.proven, (place.progress)("written")).await {
         Err(StoreError::Exists(file)) => {
             let what = format!(
                 "{file} exists, and is not replaced by a snapshot that is not verified. {}",

@@ -7,7 +7,7 @@ use quorate_report::backup::name;
 
 use crate::change_log::Piece;
 use crate::series::Series;
-use crate::store::{Kept, Store};
+use crate::store::{Store, StoredFile};
 
 /// What a schedule has stored in a directory, and how much space is left there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,9 +26,9 @@ impl Space {
         Self::of(store.free_bytes()?, &store.list().await.ok()?, series)
     }
 
-    fn of(free_bytes: u64, files: &[Kept], series: &Series) -> Option<Self> {
+    fn of(free_bytes: u64, files: &[StoredFile], series: &Series) -> Option<Self> {
         let cluster = |begin: &str| Some(begin.rsplit_once('-')?.0.to_owned());
-        let is_own = |file: &&Kept| {
+        let is_own = |file: &&StoredFile| {
             name::parse(&file.name).is_some_and(|name| {
                 cluster(name.cluster) == cluster(series.begin())
                     && !name.lasting
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn the_backups_that_fit_leave_space_for_the_next_one_and_for_the_changes() {
         let series = Series::new("main", ClusterId(7)).of_schedule(Some("main"));
-        let file = |name, second, bytes| Kept {
+        let file = |name, second, bytes| StoredFile {
             name,
             bytes,
             changed: SystemTime::UNIX_EPOCH + Duration::from_secs(second),
@@ -93,7 +93,8 @@ mod tests {
             )
         };
         let mut files = vec![snapshot(&series, 1, false, 50), snapshot(&series, 2, false, 100)];
-        let fitting = |free, files: &[Kept]| Space::of(free, files, &series).map(Space::fitting_backups);
+        let fitting =
+            |free, files: &[StoredFile]| Space::of(free, files, &series).map(Space::fitting_backups);
         assert_eq!([0, 49, 50, 350].map(|free| fitting(free, &files)), [0, 0, 1, 4].map(Some));
         files.push(snapshot(&series, 3, true, 900));
         files.push(snapshot(&series.clone().of_schedule(Some("other")), 4, false, 900));

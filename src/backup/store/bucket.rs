@@ -37,7 +37,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// A file in a store.
 #[derive(Clone, Debug)]
-pub struct Kept {
+pub struct StoredFile {
     pub name: String,
     pub bytes: u64,
     /// When the file was last written.
@@ -323,7 +323,7 @@ impl Bucket {
         }
     }
 
-    pub(super) async fn list(&self) -> Result<Vec<Kept>, Error> {
+    pub(super) async fn list(&self) -> Result<Vec<StoredFile>, Error> {
         let found = self.objects.list_with_delimiter(Some(&self.prefix)).await?;
         Ok(found.objects.iter().filter_map(to_stored_file).collect())
     }
@@ -333,7 +333,7 @@ impl Bucket {
         &self,
         after: &str,
         page_token: Option<String>,
-    ) -> Result<(Vec<Kept>, Option<String>), Error> {
+    ) -> Result<(Vec<StoredFile>, Option<String>), Error> {
         let prefix = Some(self.prefix.as_ref()).filter(|own| !own.is_empty()).map(|own| format!("{own}/"));
         let offset = (page_token.is_none() && !after.is_empty())
             .then(|| format!("{}{after}", prefix.as_deref().unwrap_or_default()));
@@ -345,9 +345,9 @@ impl Bucket {
     }
 }
 
-fn to_stored_file(object: &object_store::ObjectMeta) -> Option<Kept> {
+fn to_stored_file(object: &object_store::ObjectMeta) -> Option<StoredFile> {
     let name = object.location.filename()?.to_owned();
-    Some(Kept { name, bytes: object.size, changed: object.last_modified.into() })
+    Some(StoredFile { name, bytes: object.size, changed: object.last_modified.into() })
 }
 
 /// The image has no certificates of CAs, so the well-known ones are always trusted, beside those of the machine.

@@ -19,7 +19,7 @@ use quorate_report::backup::manifest;
 use quorate_report::backup::name::COMPRESSED;
 use tempfile::{NamedTempFile, TempPath};
 
-pub use self::bucket::Kept;
+pub use self::bucket::StoredFile;
 use self::bucket::{Bucket, to_store_error};
 pub use self::error::StoreError;
 use self::packing::{is_packed, pack, unpack};
@@ -134,7 +134,7 @@ impl Store {
 
     /// Puts a temporary file into the store under this name, compressed and encrypted as configured. An existing file is an error
     /// unless `replaces` is set. `progress` gets the bytes sent to a bucket, and the total.
-    pub async fn keep(
+    pub async fn commit(
         &self,
         temp_file: NamedTempFile,
         name: &str,
@@ -186,7 +186,7 @@ impl Store {
     }
 
     /// All files in the store, but none in directories below it.
-    pub async fn list(&self) -> Result<Vec<Kept>, StoreError> {
+    pub async fn list(&self) -> Result<Vec<StoredFile>, StoreError> {
         match &self.backend {
             Backend::Directory(directory) => files_in(directory),
             Backend::Bucket(bucket) => bucket
@@ -214,7 +214,7 @@ impl Store {
         if is_plain {
             self.put(temp_file, name, true, |_, _| ()).await
         } else {
-            self.keep(temp_file, name, true, |_, _| ()).await
+            self.commit(temp_file, name, true, |_, _| ()).await
         }
     }
 
@@ -350,13 +350,13 @@ impl Store {
     }
 
     /// The files that commands have begun, and not finished yet.
-    pub fn unfinished(files: &[Kept]) -> impl Iterator<Item = &Kept> {
+    pub fn unfinished(files: &[StoredFile]) -> impl Iterator<Item = &StoredFile> {
         files.iter().filter(|file| file.name.starts_with(UNFINISHED_PREFIX))
     }
 
     /// The unfinished files that were last written more than a day ago.
-    pub fn abandoned(files: &[Kept]) -> impl Iterator<Item = &str> {
-        let old = |file: &&Kept| file.changed.elapsed().is_ok_and(|age| age > ABANDONED_AFTER);
+    pub fn abandoned(files: &[StoredFile]) -> impl Iterator<Item = &str> {
+        let old = |file: &&StoredFile| file.changed.elapsed().is_ok_and(|age| age > ABANDONED_AFTER);
         Self::unfinished(files).filter(old).map(|file| file.name.as_str())
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::bucket::{Bucket, Kept, to_store_error};
+use super::bucket::{Bucket, StoredFile, to_store_error};
 use super::error::StoreError;
 
 /// Names in the first page of a directory. Each page reads the whole directory, so the next one has four times as many.
@@ -38,7 +38,7 @@ impl<'a> Pages<'a> {
     }
 
     /// The next files, which may be none although more follow. [`StoreError::Unordered`] if the store cannot list like this.
-    pub(crate) async fn next(&mut self) -> Result<Vec<Kept>, StoreError> {
+    pub(crate) async fn next(&mut self) -> Result<Vec<StoredFile>, StoreError> {
         let files = match self.source {
             Source::Directory(directory) => self.of_directory(directory)?,
             Source::Bucket(bucket) => {
@@ -60,7 +60,7 @@ impl<'a> Pages<'a> {
         Ok(files)
     }
 
-    fn of_directory(&mut self, directory: &Path) -> Result<Vec<Kept>, StoreError> {
+    fn of_directory(&mut self, directory: &Path) -> Result<Vec<StoredFile>, StoreError> {
         let mut names = BTreeSet::new();
         self.has_more = false;
         for name in names_in(directory)? {
@@ -75,7 +75,7 @@ impl<'a> Pages<'a> {
 }
 
 /// All files of a directory.
-pub(super) fn files_in(directory: &Path) -> Result<Vec<Kept>, StoreError> {
+pub(super) fn files_in(directory: &Path) -> Result<Vec<StoredFile>, StoreError> {
     names_in(directory)?
         .filter_map(|name| name.and_then(|name| read_file_entry(directory, name)).transpose())
         .collect()
@@ -95,10 +95,10 @@ fn names_in(directory: &Path) -> Result<impl Iterator<Item = Result<String, Stor
 }
 
 /// The entry of a file; `None` if another command has deleted the file meanwhile.
-fn read_file_entry(directory: &Path, name: String) -> Result<Option<Kept>, StoreError> {
+fn read_file_entry(directory: &Path, name: String) -> Result<Option<StoredFile>, StoreError> {
     let path = directory.join(&name);
     match std::fs::metadata(&path).and_then(|found| Ok((found.len(), found.modified()?))) {
-        Ok((bytes, changed)) => Ok(Some(Kept { name, bytes, changed })),
+        Ok((bytes, changed)) => Ok(Some(StoredFile { name, bytes, changed })),
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::StaleNetworkFileHandle) => {
             Ok(None)
         }

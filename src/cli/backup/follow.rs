@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use quorate_backup::jobs::follow::FollowJob;
 use quorate_backup::store::{Store, StoreError, StoreSettings};
 use quorate_operator::listen::listen;
-use quorate_plan::backup::manifests::LONGEST_LAG;
+use quorate_plan::backup::manifests::MAX_FOLLOWER_LAG;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::location::cluster_and_place;
@@ -90,7 +90,7 @@ fn routes(kept_until: &Arc<AtomicI64>) -> Router {
     let scraped = Arc::clone(kept_until);
     let readiness = async move || {
         let lag = Timestamp::now().as_millisecond() - probed.load(Ordering::Relaxed);
-        if i128::from(lag) < LONGEST_LAG.as_millis() {
+        if i128::from(lag) < MAX_FOLLOWER_LAG.as_millis() {
             (StatusCode::OK, "ok")
         } else {
             (StatusCode::SERVICE_UNAVAILABLE, "the last changes are not kept")

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use quorate_api::quantity::format_bytes;
 use quorate_backup::catalog::Catalog;
 use quorate_backup::jobs::location::Location;
-use quorate_backup::store::Kept;
+use quorate_backup::store::StoredFile;
 use quorate_backup::timeline::{Backup, Timeline};
 use quorate_report::backup::manifest::Window;
 use quorate_report::grouped;
@@ -160,7 +160,7 @@ fn backup_row(backup: &Backup) -> (i64, Vec<Cell>) {
 }
 
 /// The row of another tool's snapshot. Its name has no time, so the time of its last change is shown.
-fn foreign_row(file: &Kept) -> (i64, Vec<Cell>) {
+fn foreign_row(file: &StoredFile) -> (i64, Vec<Cell>) {
     let changed = Timestamp::try_from(file.changed).unwrap_or_default().as_millisecond();
     row_cells(changed, file.bytes, &file.name, [("?", Ink::Plain); 4])
 }

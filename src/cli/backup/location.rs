@@ -41,7 +41,8 @@ impl StoreOptions {
         } else if place.is_dir() {
             (Store::open(&text, &settings)?, None)
         } else {
-            let name = place.file_name().and_then(|name| name.to_str());
+            // `file_name` ignores a slash at the end.
+            let name = place.file_name().and_then(|name| name.to_str()).filter(|name| text.ends_with(name));
             let name = name.ok_or_else(|| {
                 Problem::Usage(format!("{text} is neither a file nor a directory that exists"))
             })?;

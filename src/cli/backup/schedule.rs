@@ -13,7 +13,7 @@ use quorate_api::backup::BackupMade;
 use quorate_api::cluster::ClusterState;
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster};
 use quorate_plan::backup::manifests::{
-    CONTAINER, LONGEST_SECONDS, endpoints, member_endpoints, pod_for_command, tie_flag,
+    CONTAINER, JOB_DEADLINE_SECONDS, endpoints, member_endpoints, pod_for_command, tie_flag,
 };
 use quorate_plan::backup::task::{HasTask as _, Task};
 use quorate_plan::json;
@@ -31,7 +31,7 @@ use crate::restore::pod::{CommandPod, GRACE_SECONDS, pod_phase, terminated_state
 use crate::{clusters, status, terminal};
 
 /// How long the Pod may wait for a node, its volume and its image.
-const POD_START_TIMEOUT: Duration = quorate_plan::observed::member_pod::STARTING.unsigned_abs();
+const POD_START_TIMEOUT: Duration = quorate_plan::observed::member_pod::START_TIMEOUT.unsigned_abs();
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -236,7 +236,7 @@ impl Schedule {
         let pod = CommandPod::create(host, &pod).await?;
         let work = async {
             let shown =
-                timeout(Duration::from_secs(LONGEST_SECONDS.into()), self.follow_pod(&pod, print)).await;
+                timeout(Duration::from_secs(JOB_DEADLINE_SECONDS.into()), self.follow_pod(&pod, print)).await;
             let (exit, report) =
                 shown.map_err(|_| Problem::Late(format!("the Pod {} does not end", pod.name)))??;
             if role == Role::Backup && matches!(exit, Exit::Program(0)) {

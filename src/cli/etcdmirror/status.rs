@@ -10,7 +10,7 @@ use quorate_api::mirror::{EtcdMirrorStatus, MirrorState, PatternStatus, SiteStat
 use quorate_api::reason::Reason;
 use quorate_etcd::address::Address;
 use quorate_plan::mirror::host;
-use quorate_plan::mirror::readiness::failover_gap;
+use quorate_plan::mirror::readiness::failover_gap_advice;
 use quorate_report::counted;
 use quorate_report::mirror::status::AgentStatus;
 use serde_json::{Value, json};
@@ -188,7 +188,7 @@ fn format_facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirr
         "Failover",
         status.failover.as_ref().map(|failover| describe_missing_writes(status, &failover.site)),
     );
-    line("Gap", object.and_then(|object| failover_gap(&object.name_any(), &object.spec, status)));
+    line("Gap", object.and_then(|object| failover_gap_advice(&object.name_any(), &object.spec, status)));
     line("Switch", status.switch.as_ref().map(format_steps));
     line("Lost", status.switch.as_ref().and_then(|switch| switch.lost.clone()));
     let is_asked = object.is_none_or(|object| asks_sites(object, status));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::EtcdMirror;
 use quorate_api::mirror::{EtcdMirrorStatus, FenceMode, GivesUp, Revisions};
-use quorate_plan::mirror::readiness::{failover_gap, switchover_warnings};
+use quorate_plan::mirror::readiness::{failover_gap_advice, switchover_warnings};
 use quorate_plan::mirror::self_heal::{GIT_HAS, git_has, override_annotation};
 use quorate_plan::mirror::writers::{COMMAND, WRITERS_STOPPED, is_left_over, said, stopped};
 use serde_json::{Value, json};
@@ -201,7 +201,8 @@ fn describe_consequences(object: &EtcdMirror, to: &str, gives_up: Option<&str>) 
     let status = object.status.clone().unwrap_or_default();
     let changes_active_site = gives_up.is_some() || status.source.as_deref() != Some(to);
     let lost = gives_up.map(|site| describe_missing_writes(&status, site));
-    let gap = gives_up.and_then(|_| failover_gap(object.metadata.name.as_deref()?, &object.spec, &status));
+    let gap =
+        gives_up.and_then(|_| failover_gap_advice(object.metadata.name.as_deref()?, &object.spec, &status));
     let revisions = (changes_active_site && object.spec.revisions == Revisions::Independent).then(|| {
         format!(
             "Warning: {to} has unrelated revisions. A client that resumes a watch there silently misses changes: restart all \

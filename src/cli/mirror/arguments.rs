@@ -290,7 +290,7 @@ impl Source {
             authority: self.source_ca,
             certificate: self.source_cert.zip(self.source_key),
             server_name: self.source_server_name,
-            user: self.source_user.map(UserName::Said).zip(self.source_password_file),
+            user: self.source_user.map(UserName::Literal).zip(self.source_password_file),
         }
     }
 }
@@ -304,7 +304,7 @@ impl Target {
                 authority: self.target_ca,
                 certificate: self.target_cert.zip(self.target_key),
                 server_name: self.target_server_name,
-                user: self.target_user.map(UserName::Said).zip(self.target_password_file),
+                user: self.target_user.map(UserName::Literal).zip(self.target_password_file),
             },
         )
     }

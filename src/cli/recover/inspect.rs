@@ -13,7 +13,7 @@ use quorate_plan::desired::restore_order::RestoreOrder;
 use quorate_plan::inheritance::Inherited;
 use quorate_plan::names;
 use quorate_plan::observed::member_pod::MemberPod;
-use quorate_plan::restore::pods::Model;
+use quorate_plan::restore::pods::CommandPodTemplate;
 use quorate_plan::restore::recovery::{Data, VolumeEvidence, Voter};
 
 use crate::connect::Host;
@@ -26,7 +26,7 @@ const EXIT_USAGE: i32 = 64;
 /// What the Pods of one run share.
 struct Inspection<'a> {
     host: &'a Host,
-    template: Model<'a>,
+    template: CommandPodTemplate<'a>,
     patience: Duration,
 }
 
@@ -50,7 +50,7 @@ None => format!("no member of {name} has a Pod: set spec.state to Running, remov
     })?;
     let image = image.map(str::to_owned).or_else(|| MemberPod::of(newest, Timestamp::now()).guard_image);
     let image = image.context("the members' Pods do not show Quorate's image: name it with --image")?;
-    let template = Model { cluster, member: newest.spec.clone().unwrap_or_default(), image };
+    let template = CommandPodTemplate { cluster, member: newest.spec.clone().unwrap_or_default(), image };
     let inspection = Inspection { host, template, patience };
     let all = cluster.status.iter().flat_map(|status| &status.members);
     let voters: Vec<_> = all.filter(|member| !member.joining).collect();

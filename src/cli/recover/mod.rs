@@ -14,7 +14,7 @@ use quorate_api::condition::{READY, is_true};
 use quorate_api::restore::RestoreFrom;
 use quorate_api::{EtcdCluster, EtcdRestore};
 use quorate_plan::desired::restore_order::RestoreOrder;
-use quorate_plan::observed::member_pod::STARTING;
+use quorate_plan::observed::member_pod::START_TIMEOUT;
 use quorate_plan::restore::recovery;
 use quorate_plan::restore::recovery::{VolumeEvidence, Voter};
 use serde_json::json;
@@ -79,7 +79,7 @@ async fn read_volumes(
         )
         .await?;
         let has_read = members.iter().any(|member| matches!(member.volume, VolumeEvidence::Read(_)));
-        let may_wait = patience.is_none() && begun.elapsed() < STARTING.unsigned_abs();
+        let may_wait = patience.is_none() && begun.elapsed() < START_TIMEOUT.unsigned_abs();
         if has_read || round.elapsed() < INSPECTION_TIMEOUT || !may_wait {
             return Ok(members);
         }

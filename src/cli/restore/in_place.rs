@@ -12,7 +12,7 @@ use quorate_api::condition::READY;
 use quorate_api::reference::ClusterRef;
 use quorate_api::restore::{EtcdRestoreSpec, RestoreFrom, RestorePhase, RestoreStatus};
 use quorate_api::{EtcdCluster, EtcdMirror, EtcdRestore};
-use quorate_plan::mirror::observed::using;
+use quorate_plan::mirror::observed::mirrors_using;
 
 use super::pod::until_interrupted;
 use crate::connect::{Host, Options};
@@ -85,7 +85,7 @@ impl InPlace {
         for (api, caveat) in [everywhere, here] {
             let all = ListParams::default();
             let Ok(Ok(found)) = tokio::time::timeout(*timeout, api.list(&all)).await else { continue };
-            let names = using(&found.items, namespace, &self.name);
+            let names = mirrors_using(&found.items, namespace, &self.name);
             return if names.is_empty() {
                 format!("none{caveat}")
             } else {

@@ -19,7 +19,7 @@ use quorate_backup::store::Store;
 use quorate_etcd::flags::CLIENT_PORT;
 use quorate_plan::json;
 use quorate_plan::observed::member_pod::MemberPod;
-use quorate_plan::restore::pods::Model;
+use quorate_plan::restore::pods::CommandPodTemplate;
 use serde_json::json;
 
 use super::pod::{CommandPod, GRACE_SECONDS, member_pods, newest_member_pod, pod_phase, terminated_state};
@@ -60,7 +60,7 @@ pub(crate) async fn receive_file(Receive { directory, bytes }: Receive) -> anyho
     let got = io::copy(&mut (&stream).take(bytes), &mut temp_file)
         .context("could not copy the file to the volume")?;
     anyhow::ensure!(got == bytes, "the connection has ended after {got} of {bytes} bytes");
-    store.keep(temp_file, FILE, true, |_, _| ()).await?;
+    store.commit(temp_file, FILE, true, |_, _| ()).await?;
     stream.write_all(ACK)?;
     // Waits until the sender closes: if the Pod ended now, the answer could be lost.
     drop(stream.read(&mut [0]));
@@ -157,7 +157,7 @@ async fn receiver_pod_manifest(
     let (member, image) = newest.and_then(|pod| pod.spec.clone()).zip(image).context(
         "no member has a Pod that shows Quorate's image: set spec.state to Running, or put the file into a bucket or on a volume",
     )?;
-    Ok(Model { cluster, member, image }.receiver_pod(claim, bytes))
+    Ok(CommandPodTemplate { cluster, member, image }.receiver_pod(claim, bytes))
 }
 
 async fn send_file(host: &Host, pod: &CommandPod<'_>, path: &Path, bytes: u64) -> anyhow::Result<()> {
@@ -169,7 +169,7 @@ async fn send_file(host: &Host, pod: &CommandPod<'_>, path: &Path, bytes: u64) -
         Problem::Late(format!("the Pod {name} does not start: {}", why.unwrap_or_default()))
     };
     if let Some(end) = pod
-        .wait(quorate_plan::observed::member_pod::STARTING.unsigned_abs(), running_or_ended)
+        .wait(quorate_plan::observed::member_pod::START_TIMEOUT.unsigned_abs(), running_or_ended)
         .await?
         .map_err(late)?
     {

@@ -106,9 +106,9 @@ async fn run_in_pod(arguments: &Arguments) -> anyhow::Result<Option<Exit>> {
     let sides = &arguments.sides;
     if sides.choice.schedule.is_none() && sides.when.time().is_none() {
         let is_idle = |schedule: &mut EtcdBackupSchedule| {
-            let keeps_changes =
+            let is_follower =
                 schedule.status.as_ref().is_some_and(|status| is_true(&status.conditions, CHANGES_KEPT));
-            schedule.spec.continuous && !keeps_changes
+            schedule.spec.continuous && !is_follower
         };
         for idle in schedules.extract_if(.., is_idle) {
             let name = idle.metadata.name.unwrap_or_default();

@@ -49,7 +49,9 @@ pub fn read(file: &Path) -> Result<AgentConfig, InvalidFile> {
 /// from the second attempt, which knows all fields.
 fn parse(text: &str) -> Result<AgentConfig, String> {
     serde_saphyr::from_str(text).or_else(|_| {
-        serde_saphyr::from_str::<FileFields>(text).map_err(|error| error.to_string())?.try_into()
+        // A quoted line could show a password or key, also in the log and at /status.
+        let fields = serde_saphyr::from_str::<FileFields>(text);
+        fields.map_err(|error| error.without_snippet().to_string())?.try_into()
     })
 }
 

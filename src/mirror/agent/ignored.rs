@@ -123,7 +123,8 @@ impl Agent {
         // `follow` has validated the ID already.
         let Ok(id) = MirrorId::new(&config.id) else { return std::future::pending().await };
         let streaming = || run_request(&self.streaming(config)?, false).ok();
-        let follower = || site_access(config, config.other(&self.state().known.carried_out(config).active));
+        let follower =
+            || site_access(config, config.other(&self.state().known.config_in_effect(config).active));
         tokio::select! {
             never = count_daily(streaming, |counts| self.state().known.ignored = counts) => never,
             never = self.count_mirrored(config) => never,
@@ -133,7 +134,7 @@ impl Agent {
 
     /// The configuration in effect, while the mirror streams.
     fn streaming(&self, config: &AgentConfig) -> Option<AgentConfig> {
-        (self.status().phase == AgentPhase::Streaming).then(|| self.state().known.carried_out(config))
+        (self.status().phase == AgentPhase::Streaming).then(|| self.state().known.config_in_effect(config))
     }
 
     /// Counts the mirrored keys whenever the follower has changed. No application waits for the follower, and it lacks the

@@ -90,7 +90,7 @@ impl Agent {
         lag.reached(reached);
         let lag_seconds = lag.seconds(started_at.elapsed(), reached);
         *self.shared_report.read() = Report {
-            lag: lag.age(begun.elapsed(), reached),
+            lag: lag.age(started_at.elapsed(), reached),
             lag_seconds,
             source_problem: source.trouble.clone(),
             target_problem: target.trouble.clone(),

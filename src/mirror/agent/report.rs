@@ -124,7 +124,7 @@ impl AgentFacts {
     }
 
     /// The configuration in effect: its source is the site that etcd's records call active.
-    pub fn carried_out(&self, config: &AgentConfig) -> AgentConfig {
+    pub fn config_in_effect(&self, config: &AgentConfig) -> AgentConfig {
         config.with_active(self.recorded.as_ref().unwrap_or(&config.active))
     }
 }
@@ -135,7 +135,7 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
     let revision_gap = known.revision_gap(config);
     let is_read = known.is_read();
     let failover = if is_read { situation.offered_failover() } else { None };
-    let config = &known.carried_out(config);
+    let config = &known.config_in_effect(config);
     let problem = known.problem.clone().or_else(|| blocking_problem(config, report, now));
     let urgent_notice =
         known.notice.clone().filter(|notice| known.observes.is_some() && notice.reason.keeps_writers_out());
@@ -234,7 +234,7 @@ fn why_failover_is_refused(situation: &Situation) -> Option<Problem> {
         ),
         (Verdict::Recorded, Some(new_gives_up)) => format!(
             "This givesUp was refused, because {lost} answered then or the term was another one, and a refusal is final. To \
-             give up {lost} now, write {next}."
+             give up {lost} now, write {new_gives_up}."
         ),
         (Verdict::Recorded, None) => format!(
             "{lost} is not given up, because it answers or the term is another one. Remove givesUp. A site that answers is \

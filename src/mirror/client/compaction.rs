@@ -24,7 +24,7 @@ const FIRST_CLIENT_REVISION: i64 = 2;
 pub struct InspectError(String);
 
 /// The compacted revision of the source; 0 if nothing was compacted. `attempt` selects the endpoint.
-pub async fn discarded(
+pub async fn compacted_revision(
     source: &Access,
     (connection, attempt): (&Connection, usize),
     keyspace: &Keyspace,

@@ -5,6 +5,7 @@
 //! This module does not use `quorate_client`'s `Dialer`, which reaches one known member within 2 s. A side is a list of URLs or
 //! SRV domains across a WAN, with other deadlines and keep-alives, and the engine needs the [`ErrorKind`] of each failure.
 
+use std::fmt::Display;
 use std::future::ready;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use etcd_client::{
 };
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use quorate_client::credentials::{check_cas, check_identity};
 use quorate_client::error::{EtcdError, classify, error_message};
 use quorate_etcd::credential_files::{self, InvalidCredentialFile};
 use tokio::sync::OnceCell;
@@ -52,7 +54,7 @@ pub struct Access {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UserName {
     /// Given directly.
-    Said(String),
+    Literal(String),
     /// The content of this file.
     File(PathBuf),
 }
@@ -230,7 +232,7 @@ async fn log_in(access: &Access, member: &Member) -> Result<Client, RequestError
     }
     let Some((user, file)) = &access.user else { return dial_endpoint(endpoint, options).await };
     let name = match user {
-        UserName::Said(name) => name.clone(),
+        UserName::Literal(name) => name.clone(),
         UserName::File(file) => read_line(file).await?,
     };
     let password = read_and_parse(file, credential_files::password, Denial::Credentials).await?;
@@ -262,16 +264,22 @@ async fn tls_options(access: &Access, name: Option<&str>) -> Result<TlsOptions, 
         tls = tls.domain_name(name);
     }
     if let Some(file) = &access.authority {
-        tls =
-            tls.ca_certificate(Certificate::from_pem(read_file(file, credential_files::certificates).await?));
+        let cas = read_file(file, credential_files::certificates).await?;
+        check_cas(&cas).map_err(|why| unusable_certificate(file, why))?;
+        tls = tls.ca_certificate(Certificate::from_pem(cas));
     }
-    if let Some((certificate, key)) = &access.certificate {
-        tls = tls.identity(Identity::from_pem(
-            read_file(certificate, credential_files::certificates).await?,
-            read_file(key, credential_files::key).await?,
-        ));
+    if let Some((certificate_file, key_file)) = &access.certificate {
+        let certificate = read_file(certificate_file, credential_files::certificates).await?;
+        let key = read_file(key_file, credential_files::key).await?;
+        check_identity(&certificate, &key)
+            .map_err(|why| unusable_certificate(why.file(certificate_file, key_file), why))?;
+        tls = tls.identity(Identity::from_pem(certificate, key));
     }
     Ok(tls)
+}
+
+fn unusable_certificate(file: &Path, why: impl Display) -> RequestError {
+    RequestError::new(ErrorKind::Denied(Denial::Certificate), why.to_string()).at(&file.display().to_string())
 }
 
 /// Reads the file with a user name, without the white space at its end.
@@ -288,6 +296,8 @@ type ParseFile = fn(&[u8]) -> Result<String, InvalidCredentialFile>;
 
 /// Reads a credential file. Invalid content is reported as `if_invalid`.
 async fn read_and_parse(file: &Path, parse: ParseFile, if_invalid: Denial) -> Result<String, RequestError> {
+    credential_files::check_name(file)
+        .map_err(|why| RequestError::new(ErrorKind::Denied(Denial::File), why.to_string()))?;
     let shown = file.display().to_string();
     let file = file.to_owned();
     let read = tokio::task::spawn_blocking(move || std::fs::read(file)).await;

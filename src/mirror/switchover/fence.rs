@@ -182,7 +182,12 @@ impl FenceRecord {
 impl Book {
     /// The roles that a fence covers: the named ones, and those that Quorate has made, except an EtcdUser of the mirror itself.
     /// The applications' shared role `client_role` is always covered, because they would pass the fence with the mirror's identity.
-    pub(crate) fn covered(&self, named: &[String], client_role: Option<&String>, own: Option<&str>) -> Vec<String> {
+    pub(crate) fn covered(
+        &self,
+        named: &[String],
+        client_role: Option<&String>,
+        own: Option<&str>,
+    ) -> Vec<String> {
         let users = self.marked.iter().filter(|role| Some(role.as_str()) != own);
         let made = users.chain(client_role).filter(|role| self.roles.contains_key(*role));
         named.iter().chain(made).cloned().collect::<BTreeSet<_>>().into_iter().collect()

@@ -366,7 +366,7 @@ async fn connect_as_root(root: &Access) -> Result<Client, FenceError> {
 /// The user name by which etcd knows the mirror: that of its password, or of its certificate.
 async fn own_user(access: &Access) -> Option<String> {
     match (&access.user, &access.certificate) {
-        (Some((UserName::Said(name), _)), _) => Some(name.clone()),
+        (Some((UserName::Literal(name), _)), _) => Some(name.clone()),
         (Some((UserName::File(file), _)), _) => read_line(file).await.ok(),
         (None, Some((certificate, _))) => {
             common_name(&read_file(certificate, credential_files::certificates).await.ok()?)

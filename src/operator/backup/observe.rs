@@ -13,7 +13,7 @@ use quorate_api::backup::BackupStatus;
 use quorate_plan::backup::jobs::{ScheduleJob, job_uid_of};
 use quorate_plan::backup::manifests::{first_job_name, follower_name};
 use quorate_plan::backup::observed::{
-    Observed, RestoreTestPod, Run, fitting_backups, is_starting, keeps_changes, makes_backup, never_started,
+    Observed, RestoreTestPod, Run, fitting_backups, is_follower, is_starting, makes_backup, never_started,
     refused, stuck, was_disrupted,
 };
 use quorate_plan::backup::restore_test;
@@ -54,7 +54,7 @@ pub(super) async fn observe(
     let (starting, started): (Vec<&Pod>, Vec<&Pod>) = pods
         .iter()
         .filter(|pod| {
-            keeps_changes(pod) && pod.metadata.deletion_timestamp.is_none() && !was_disrupted(pod, now)
+            is_follower(pod) && pod.metadata.deletion_timestamp.is_none() && !was_disrupted(pod, now)
         })
         .partition(|pod| is_starting(pod, now));
     let follower_starts = !starting.is_empty();

@@ -7,7 +7,7 @@ use quorate_api::condition::{READY, is_true};
 use quorate_api::reason::Reason;
 use quorate_api::repair::RepairCause;
 use quorate_etcd::quorum;
-use quorate_plan::desired::quota::in_force;
+use quorate_plan::desired::quota::effective_quota;
 use quorate_plan::facts::access::describe_auth_bypass;
 use quorate_plan::facts::loaded_files::chain_ends;
 use quorate_plan::names;
@@ -135,7 +135,7 @@ impl ClusterSample {
             margin: margin.and_then(|margin| i64::try_from(margin).ok()).unwrap_or(-1),
             conditions: labels(&status.conditions),
             db_size_bytes: status.members.iter().filter_map(|member| member.db_size).max(),
-            db_quota_bytes: inputs.and_then(|inputs| i64::try_from(in_force(inputs)).ok()),
+            db_quota_bytes: inputs.and_then(|inputs| i64::try_from(effective_quota(inputs)).ok()),
             ill: status
                 .members
                 .iter()

@@ -157,9 +157,9 @@ async fn list_other_mirrors(
     scope: Option<&str>,
 ) -> Result<Vec<MirrorOutline>, ObserveError> {
     let all = mirrors(context, scope).await?;
-    let others = all
-        .iter()
-        .filter(|other| other.uid().as_deref() != Some(&desired.uid) && MirrorOutline::counts(other));
+    let others = all.iter().filter(|other| {
+        other.uid().as_deref() != Some(&desired.uid) && MirrorOutline::counts_for_conflicts(other)
+    });
     Ok(others.map(MirrorOutline::of).collect())
 }
 

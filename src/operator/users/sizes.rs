@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_api::EtcdUser;
 use quorate_etcd::survey::NoAnswer;
-use quorate_plan::users::status::Circumstances;
+use quorate_plan::users::status::UserChecks;
 use quorate_plan::users::usage::{Meter, Ranges, Usage};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -103,11 +103,7 @@ impl Sizes {
         }
     }
 
-    pub(super) fn circumstances<'a>(
-        &'a self,
-        user: &EtcdUser,
-        of_cluster: Circumstances<'a>,
-    ) -> Circumstances<'a> {
+    pub(super) fn circumstances<'a>(&'a self, user: &EtcdUser, of_cluster: UserChecks<'a>) -> UserChecks<'a> {
         let unmeasured = if let Some(why) = self.failure.as_deref()
             && self.wanted.has_budget_for(user)
         {
@@ -115,7 +111,7 @@ impl Sizes {
         } else {
             None
         };
-        Circumstances { size: self.usage.of_user(&user.user_name()), unmeasured, ..of_cluster }
+        UserChecks { size: self.usage.of_user(&user.user_name()), unmeasured, ..of_cluster }
     }
 
     /// The time until [`Self::advance`] should be called again, at most `longest`.

@@ -24,7 +24,7 @@ use quorate_plan::tls::revocation::{Holder, Ledger};
 use quorate_plan::users::changes::Wanted;
 use quorate_plan::users::consent::{Verdict, judge_all};
 use quorate_plan::users::secret;
-use quorate_plan::users::status::{Circumstances, InEtcd, InSecret, Obstacle, status};
+use quorate_plan::users::status::{InEtcd, Obstacle, SecretOutcome, UserChecks, status};
 use quorate_plan::users::usage::{Ranges, restrict_over_budget};
 use rand::distr::{Alphanumeric, SampleString};
 use serde_json::Value;
@@ -96,7 +96,7 @@ struct User {
     object: EtcdUser,
     verdict: Verdict,
     /// The user's own Secret, or why none can be written.
-    secret: Result<Option<Secret>, InSecret>,
+    secret: Result<Option<Secret>, SecretOutcome>,
     /// Whether the certificate in the Secret is revoked. The password is then replaced, too.
     is_revoked: bool,
     credential: Option<Credential>,
@@ -111,12 +111,12 @@ struct Draft {
     /// For the ledger: the certificate, if the operator has issued it; then the previous one, if a revocation replaces it.
     issued: Vec<(Holder, String)>,
     /// The state of the Secret once it is written.
-    written: InSecret,
+    written: SecretOutcome,
 }
 
 /// What [`write_secret_and_status`] has done for a user.
 struct Finished {
-    secret: InSecret,
+    secret: SecretOutcome,
     /// The user, and the certificate that its Secret should have got.
     unwritten: Option<(String, Fields)>,
     /// Whether the user's status or finalizer could not be written.
@@ -218,13 +218,13 @@ pub(super) async fn sync_users(
     });
     let finished = run_concurrently(each.collect()).await;
     for Finished { secret, .. } in &finished {
-        if let InSecret::Written(Some(ends)) = secret {
+        if let SecretOutcome::Written(Some(ends)) = secret {
             pause = pause.min(until_renewal(cluster, *ends, context.now()));
         }
     }
     has_failed |= finished
         .iter()
-        .any(|one| one.has_failed || matches!(one.secret, InSecret::Taken | InSecret::Failed(_)));
+        .any(|one| one.has_failed || matches!(one.secret, SecretOutcome::Taken | SecretOutcome::Failed(_)));
     state.unwritten_certificates = finished.into_iter().filter_map(|one| one.unwritten).collect();
     if let Err(error) = &recorded {
         tracing::warn!(cluster = %key, error, "the record of the users' certificates is not up to date; that is retried");
@@ -313,7 +313,7 @@ fn take_undecided_users(cluster: Option<&Cluster>, users: &mut Vec<EtcdUser>) ->
     ));
     let with_obstacle = |object| {
         let verdict = Verdict::default();
-        let secret = Err(InSecret::Untouched);
+        let secret = Err(SecretOutcome::Untouched);
         (
             User { object, verdict, secret, is_revoked: false, credential: None },
             InEtcd::Unknown(obstacle.clone()),
@@ -324,11 +324,11 @@ fn take_undecided_users(cluster: Option<&Cluster>, users: &mut Vec<EtcdUser>) ->
 
 impl Cluster {
     /// The circumstances that all users of the cluster share.
-    fn circumstances(&self) -> Circumstances<'_> {
-        Circumstances {
+    fn circumstances(&self) -> UserChecks<'_> {
+        UserChecks {
             has_signed_tokens: self.desired.spec.auth.jwt.is_some(),
             acceptance: Some(&self.answers.worst),
-            ..Circumstances::default()
+            ..UserChecks::default()
         }
     }
 
@@ -373,7 +373,7 @@ async fn revoke_certificates(
     let must_wait = desired.spec.paused || desired.spec.handover.is_some();
     let now = context.now();
     ledger::update_ledger(context, desired, |ledger| {
-        ledger.end_users(users, |name| must_wait || kept.contains(name), now);
+        ledger.revoke_users(users, |name| must_wait || kept.contains(name), now);
     })
     .await
 }
@@ -427,24 +427,24 @@ async fn prepare_user(
 ) -> User {
     let secret = async {
         if verdict.grants.is_empty() {
-            return Err(InSecret::Untouched);
+            return Err(SecretOutcome::Untouched);
         }
         if may_grant {
             set_finalizer(context, &mut object, names::USER, true)
                 .await
-                .map_err(|error| InSecret::Failed(apiserver_message(&error)))?;
+                .map_err(|error| SecretOutcome::Failed(apiserver_message(&error)))?;
         }
         match objects::read_secret(context, &object.namespace().unwrap_or_default(), &object.secret_name())
             .await
         {
-            Ok(Some(found)) if !secret::is_of(&object, &found) => Err(InSecret::Taken),
-            found => found.map_err(|error| InSecret::Failed(chain(&error))),
+            Ok(Some(found)) if !secret::is_of(&object, &found) => Err(SecretOutcome::Taken),
+            found => found.map_err(|error| SecretOutcome::Failed(chain(&error))),
         }
     };
     let secret = secret.await;
     let is_revoked = secret.as_ref().ok().and_then(Option::as_ref).is_some_and(|found| {
         let listed = secret::stored_certificate(found).zip(ledger);
-        may_grant && secret::is_asked_to_end(&object, found)
+        may_grant && secret::asks_for_revocation(&object, found)
             || listed.is_some_and(|(certificate, ledger)| ledger.is_revoked(&certificate))
     });
     if !verdict.grants.is_empty()
@@ -515,20 +515,20 @@ async fn write_secret_and_status(
     context: &Context,
     mut user: User,
     in_etcd: InEtcd,
-    circumstances: Circumstances<'_>,
-    draft: Result<Draft, InSecret>,
+    circumstances: UserChecks<'_>,
+    draft: Result<Draft, SecretOutcome>,
     unrecorded: Option<&String>,
 ) -> Finished {
     let is_deleted = user.object.metadata.deletion_timestamp.is_some();
     let context = &context.for_resource(&user.object.metadata);
     let secret = match (&draft, unrecorded) {
         (_, Some(why)) => {
-            InSecret::Failed(format!("the cluster's record of certificates cannot be used ({why})"))
+            SecretOutcome::Failed(format!("the cluster's record of certificates cannot be used ({why})"))
         }
         (Err(state), None) => state.clone(),
         (Ok(draft), None) => write_secret(context, &user.object, draft).await,
     };
-    let unwritten = if matches!(secret, InSecret::Failed(_)) {
+    let unwritten = if matches!(secret, SecretOutcome::Failed(_)) {
         draft.ok().map(|draft| (user.object.etcd_name(), draft.certificate))
     } else {
         None
@@ -536,7 +536,7 @@ async fn write_secret_and_status(
     let may_remove_finalizer = unrecorded.is_none()
         && match &in_etcd {
             InEtcd::Absent => user.verdict.grants.is_empty(),
-            InEtcd::Unknown(obstacle) => is_deleted && obstacle.ends_access(),
+            InEtcd::Unknown(obstacle) => is_deleted && obstacle.counts_as_no_access(),
             InEtcd::Present { .. } | InEtcd::Taken | InEtcd::Failed(_) => false,
         };
     let write_result = async {
@@ -574,15 +574,16 @@ fn may_issue(cluster: &Cluster, user: &User, in_etcd: &InEtcd) -> bool {
         && seen_in.is_some()
         && seen_in == cluster.object.cluster_id()
         && found.is_some_and(|found| {
-            secret::has_its_login(&user.object, found) && !secret::is_asked_to_end(&user.object, found)
+            secret::matches_password_setting(&user.object, found)
+                && !secret::asks_for_revocation(&user.object, found)
         })
 }
 
-async fn write_secret(context: &Context, user: &EtcdUser, draft: &Draft) -> InSecret {
+async fn write_secret(context: &Context, user: &EtcdUser, draft: &Draft) -> SecretOutcome {
     if let Some(manifest) = &draft.manifest
         && let Err(error) = objects::put_secret(context, user, manifest).await
     {
-        return InSecret::Failed(apiserver_message(&error));
+        return SecretOutcome::Failed(apiserver_message(&error));
     }
     draft.written.clone()
 }
@@ -595,9 +596,10 @@ fn draft_secret(
     unwritten: Option<Fields>,
     has_ledger: bool,
     now: Timestamp,
-) -> Result<Draft, InSecret> {
+) -> Result<Draft, SecretOutcome> {
     let found = user.secret.as_ref().map_err(Clone::clone)?.as_ref();
-    let cluster = cluster.filter(|cluster| may_issue(cluster, user, in_etcd)).ok_or(InSecret::Untouched)?;
+    let cluster =
+        cluster.filter(|cluster| may_issue(cluster, user, in_etcd)).ok_or(SecretOutcome::Untouched)?;
     let object = &user.object;
     let desired = &cluster.desired;
     let password = match &user.credential {
@@ -612,15 +614,15 @@ fn draft_secret(
     let ca = match (&cluster.ca, &cluster.root) {
         (Some(Ok(ca)), _) => ca,
         (Some(Err(why)), _) if user.is_revoked => {
-            return Err(InSecret::Failed(format!("its certificate is revoked, and {why}")));
+            return Err(SecretOutcome::Failed(format!("its certificate is revoked, and {why}")));
         }
-        (Some(Err(why)), _) => return Err(InSecret::Failed(why.clone())),
+        (Some(Err(why)), _) => return Err(SecretOutcome::Failed(why.clone())),
         (None, Some(root)) => {
             let trust = [("ca.crt".to_owned(), String::from_utf8_lossy(&root.authority).into_owned())];
-            return draft_with(trust.into(), Vec::new(), InSecret::Written(None));
+            return draft_with(trust.into(), Vec::new(), SecretOutcome::Written(None));
         }
         (None, None) => {
-            return Err(InSecret::Failed("the operator's certificate is missing or damaged".to_owned()));
+            return Err(SecretOutcome::Failed("the operator's certificate is missing or damaged".to_owned()));
         }
     };
     if !cluster.answers.is_unanimous()
@@ -628,14 +630,14 @@ fn draft_secret(
         && let Some(former) = found.and_then(|found| secret::of_former_ca(ca, object, found, now))
     {
         // This certificate is not recorded: the operator has not checked who signed it, and its serial number could be another user's.
-        return draft_with(former, Vec::new(), InSecret::OfFormerCa);
+        return draft_with(former, Vec::new(), SecretOutcome::OfFormerCa);
     }
 
     let is_current = |fields: &Fields| secret::is_current(object, fields, desired, ca, now);
     let current = found.map(secret::certificate_fields).filter(is_current);
     // A certificate that was issued before the ledger (format 3, release 0.2.0) may not be in it yet.
     let replaced = found
-        .filter(|found| current.is_some() && secret::is_asked_to_end(object, found))
+        .filter(|found| current.is_some() && secret::asks_for_revocation(object, found))
         .and_then(secret::stored_certificate);
     // The Secret's own certificate must not come back this way after a request to revoke it.
     let is_new =
@@ -647,15 +649,15 @@ fn draft_secret(
     };
     let certificate = match reusable {
         Some(reusable) => reusable,
-        None if !has_ledger => return Err(InSecret::Failed(ledger::describe_missing_ledger(desired))),
+        None if !has_ledger => return Err(SecretOutcome::Failed(ledger::describe_missing_ledger(desired))),
         None => {
             let common_name = secret::common_name(object);
             issue_client(ca, common_name.as_deref(), &object.etcd_name(), desired.lifetimes.leaf, now)
-                .map_err(|error| InSecret::Failed(chain(&error)))?
+                .map_err(|error| SecretOutcome::Failed(chain(&error)))?
         }
     };
     let new = certificate.get("tls.crt").cloned();
-    let written = InSecret::Written(new.as_ref().and_then(|new| end_of(new).ok()));
+    let written = SecretOutcome::Written(new.as_ref().and_then(|new| end_of(new).ok()));
     let holders = [Holder::user(object), Holder::user(object).before_request()];
     let issued =
         holders.into_iter().zip([new, replaced]).filter_map(|(holder, one)| Some((holder, one?))).collect();

@@ -34,11 +34,11 @@ pub const CHANGES: &str = "changes";
 /// Directory of the client certificate in the container.
 const TLS: &str = "/tls";
 /// A backup that takes longer, or whose Pod waits for so long, has failed. Otherwise it would hold up all later ones.
-pub const LONGEST_SECONDS: u32 = 3 * 3600;
+pub const JOB_DEADLINE_SECONDS: u32 = 3 * 3600;
 /// After this time Kubernetes does not begin a missed run, and the operator does.
 const STARTING_DEADLINE_SECONDS: u32 = 600;
 /// The follower's Pod is ready while the last stored state is at most this old. For an idle etcd it is renewed every minute.
-pub const LONGEST_LAG: SignedDuration = SignedDuration::from_secs(90);
+pub const MAX_FOLLOWER_LAG: SignedDuration = SignedDuration::from_secs(90);
 /// An extra Job is deleted this long after its end. If the Job has failed, it is then created again.
 const EXTRA_JOB_TTL_SECONDS: u32 = 3600;
 /// How often a failed or evicted backup is retried. A `podFailurePolicy` could exempt drains, but with one Kubernetes does not
@@ -220,7 +220,7 @@ impl Work {
 fn job_spec(pod: &PodManifest, ttl_seconds: Option<u32>) -> Value {
     let mut spec = Map::from_iter([
         ("backoffLimit".to_owned(), json!(MAX_RETRIES)),
-        ("activeDeadlineSeconds".to_owned(), json!(LONGEST_SECONDS)),
+        ("activeDeadlineSeconds".to_owned(), json!(JOB_DEADLINE_SECONDS)),
         ("template".to_owned(), json!(pod)),
     ]);
     spec.extend(ttl_seconds.map(|seconds| ("ttlSecondsAfterFinished".to_owned(), json!(seconds))));
@@ -288,7 +288,7 @@ pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> O
     pod.metadata.owner_references = base::typed_owner_references(task.owner.clone());
     // Blocking the owner's deletion would take a further RBAC permission on OpenShift.
     pod.metadata.owner_references.as_mut()?.first_mut()?.block_owner_deletion = Some(false);
-    pod.spec.active_deadline_seconds = Some(LONGEST_SECONDS.into());
+    pod.spec.active_deadline_seconds = Some(JOB_DEADLINE_SECONDS.into());
     let container = pod.spec.containers.first_mut()?;
     "command".clone_into(&mut container.name);
     container.args = Some(literal(arguments));

@@ -18,7 +18,7 @@ use super::store::PresentStore;
 use crate::json;
 use crate::manifests::backup_store::words;
 use crate::manifests::restore;
-use crate::observed::member_pod::{MemberPod, STARTING, may_wait, waits_since};
+use crate::observed::member_pod::{MemberPod, START_TIMEOUT, may_wait, waits_since};
 
 /// How long a follower may be unready before that is reported.
 pub(super) const FOLLOWER_PATIENCE: SignedDuration = SignedDuration::from_mins(2);
@@ -102,7 +102,7 @@ fn has_container(pod: &Pod, name: &str) -> bool {
 }
 
 /// Whether a Pod is a follower, which stores the changes between backups.
-pub fn keeps_changes(pod: &Pod) -> bool {
+pub fn is_follower(pod: &Pod) -> bool {
     has_container(pod, CHANGES)
 }
 
@@ -275,7 +275,7 @@ impl Run {
 impl Observed {
     /// Why no backup was made when one was due.
     pub(crate) fn overdue(&self, last: Option<&BackupMade>, now: Timestamp) -> Option<String> {
-        let is_late = |since: Timestamp| since + STARTING < now;
+        let is_late = |since: Timestamp| since + START_TIMEOUT < now;
         let newest = self.runs.last();
         if let Some(Run { created: Some(created), end: None, waits: Some(waits) }) = newest {
             return is_late(*created).then(|| format!("its Pod waits: {waits}"));

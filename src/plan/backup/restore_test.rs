@@ -26,7 +26,7 @@ use crate::manifests::common::{is_controlled_by, string_map};
 use crate::manifests::restore;
 use crate::manifests::scratch::keep_node;
 use crate::names;
-use crate::observed::member_pod::STARTING;
+use crate::observed::member_pod::START_TIMEOUT;
 
 /// A test that has failed is repeated after this time, since there may be a newer backup.
 const RETRY_INTERVAL: SignedDuration = SignedDuration::from_hours(1);
@@ -71,8 +71,8 @@ pub(crate) fn test_result(test: &RestoreTestPod, now: Timestamp) -> Option<Drill
     let why = failure(pod);
     let unclear = || "its Pod has ended, and does not say why".to_owned();
     let why = if pod.ended() { Some(why.unwrap_or_else(unclear)) } else { why };
-    let is_over = pod.ended() || created + STARTING < now;
-    let time = ended.unwrap_or(created + STARTING).to_string();
+    let is_over = pod.ended() || created + START_TIMEOUT < now;
+    let time = ended.unwrap_or(created + START_TIMEOUT).to_string();
     if !is_over {
         return None;
     }

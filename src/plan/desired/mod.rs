@@ -119,7 +119,7 @@ impl Desired {
     pub fn of(object: &EtcdCluster, installation: &Installation) -> Result<Self, InvalidSpec> {
         let (mut spec, restore) = spec_with_restore_order(object);
         let (restore, restore_stage) = restore.unzip();
-        let is_new = object.cluster_id().is_none() && !Record::of(object.status.as_ref()).gives_data_up();
+        let is_new = object.cluster_id().is_none() && !Record::of(object.status.as_ref()).discards_data();
         let Parsed { release, quota_bytes, progress_deadline, lifetimes, replicas, invalid } =
             Parsed::of(object, &mut spec)?;
         if is_new && let Some(first) = invalid.into_iter().next() {

@@ -28,7 +28,7 @@ pub(crate) fn largest_database(observed: &Observed) -> Option<u64> {
 }
 
 /// The largest quota in bytes that members of the recorded cluster have, or had last.
-pub(crate) fn of_members(observed: &Observed) -> Option<u64> {
+pub(crate) fn quota_of_members(observed: &Observed) -> Option<u64> {
     let record = &observed.record;
     let quotas = record.members.keys().filter_map(|name| observed.pods.get(name)?.quota);
     if record.cluster_id.is_some() { quotas.max().or(record.member_quota) } else { None }
@@ -36,7 +36,7 @@ pub(crate) fn of_members(observed: &Observed) -> Option<u64> {
 
 /// The members' current quota, if they must keep it because their data may not fit into the spec's lower one.
 fn quota_kept_for_data(desired: &Desired, observed: &Observed) -> Option<u64> {
-    let current = of_members(observed).filter(|current| *current > desired.quota_bytes)?;
+    let current = quota_of_members(observed).filter(|current| *current > desired.quota_bytes)?;
     // While the only member restarts for the lower quota, no member reports its size.
     let did_fit = observed.record.member_quota.is_some_and(|quota| quota <= desired.quota_bytes);
     let fits = largest_database(observed).map_or(did_fit, |bytes| bytes < desired.quota_bytes / 10 * 9);
@@ -54,7 +54,7 @@ pub fn fitting(desired: Desired, observed: &Observed) -> Desired {
     }
     let smallest = smallest_volume(Inputs { desired: &desired, observed }).map(|(_, bytes)| bytes);
     let Some(smallest) = smallest.filter(|smallest| *smallest <= desired.quota_bytes) else { return desired };
-    let quotas = || observed.pods.values().filter_map(|pod| pod.quota).chain(of_members(observed));
+    let quotas = || observed.pods.values().filter_map(|pod| pod.quota).chain(quota_of_members(observed));
     let current = quotas().filter(|quota| *quota < smallest).max();
     // Pods of 0.1.0 (format 1) may already run with a quota that exceeds their volumes.
     if current.is_none() && quotas().any(|quota| quota == desired.quota_bytes) {
@@ -65,7 +65,7 @@ pub fn fitting(desired: Desired, observed: &Observed) -> Desired {
 }
 
 /// The effective quota in bytes: the smallest of any member, because etcd refuses all writes when one member reaches its quota.
-pub fn in_force(inputs: Inputs) -> u64 {
+pub fn effective_quota(inputs: Inputs) -> u64 {
     let Inputs { desired, observed } = inputs;
     let quotas = observed.record.members.keys().filter_map(|name| observed.pods.get(name)?.quota);
     quotas.min().unwrap_or(desired.quota_bytes)

@@ -68,7 +68,7 @@ impl RestoreOrder {
 fn begun_restore(cluster: &EtcdCluster) -> Option<&RestoreRecord> {
     let status = cluster.status.as_ref();
     let restore = status?.restore.as_ref()?;
-    if Record::of(status).gives_data_up() { Some(restore) } else { None }
+    if Record::of(status).discards_data() { Some(restore) } else { None }
 }
 
 /// The spec with the running order's backup as `startFrom`, and that order's EtcdRestore and stage.

@@ -16,7 +16,7 @@ pub(crate) fn needs_auth_first(desired: &Desired) -> bool {
 }
 
 /// Whether the bootstrap record keeps all members out of the client Service until auth is on (U-8).
-pub(crate) fn is_closed(observed: &Observed) -> bool {
+pub(crate) fn is_closed_until_auth(observed: &Observed) -> bool {
     observed.record.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.awaits_auth)
 }
 

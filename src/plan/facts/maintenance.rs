@@ -5,12 +5,12 @@
 use quorate_api::cluster::RepairMode;
 use quorate_etcd::survey::Alarm;
 
-use crate::desired::quota::{in_force, largest_database};
+use crate::desired::quota::{effective_quota, largest_database};
 use crate::desired::window::is_open;
 use crate::observed::{Inputs, Observed};
 
 /// Whether there is a window, and it is not open.
-pub(crate) fn is_closed(Inputs { desired, observed }: Inputs) -> bool {
+pub(crate) fn is_window_closed(Inputs { desired, observed }: Inputs) -> bool {
     desired.spec.maintenance.window.as_ref().is_some_and(|window| !is_open(window, observed.now))
 }
 
@@ -43,13 +43,13 @@ pub(crate) fn outdated_volumes(inputs: Inputs<'_>) -> Vec<&str> {
 pub(crate) fn awaits_window(inputs: Inputs) -> bool {
     let spec = &inputs.desired.spec;
     let covers_roll_outs = spec.maintenance.window.as_ref().is_some_and(|window| window.roll_outs);
-    covers_roll_outs && !inputs.desired.stops_members() && is_closed(inputs) && !nears_quota(inputs)
+    covers_roll_outs && !inputs.desired.stops_members() && is_window_closed(inputs) && !nears_quota(inputs)
 }
 
 /// Whether a database has reached four fifths of its quota, or is full.
 pub(crate) fn nears_quota(inputs: Inputs) -> bool {
     is_full(inputs.observed)
-        || largest_database(inputs.observed).is_some_and(|bytes| bytes >= in_force(inputs) / 10 * 8)
+        || largest_database(inputs.observed).is_some_and(|bytes| bytes >= effective_quota(inputs) / 10 * 8)
 }
 
 /// Whether etcd refuses writes because a database has reached its quota.

@@ -14,7 +14,7 @@ use quorate_api::cluster::{RepairMode, Spread};
 use quorate_api::replacement::Phase;
 
 use super::maintenance;
-use super::replacement::Running;
+use super::replacement::RunningReplacement;
 use super::roster::{Member, Roster};
 use super::unfit_node::why_node_is_unfit;
 use crate::desired::Desired;
@@ -39,7 +39,7 @@ pub fn is_wanted(inputs: Inputs) -> bool {
     is_automatic(desired)
         && names.iter().all(|name| observed.serves(name))
         && has_wanted_size
-        && !maintenance::is_closed(inputs)
+        && !maintenance::is_window_closed(inputs)
         && !observed.objects.replacements.iter().any(holds_back)
         && shared_if_all_healthy(inputs).is_some()
 }
@@ -63,7 +63,7 @@ pub(crate) fn describe_outlook(inputs: Inputs, what: &str, member: &str) -> Stri
     }
     let when = match observed.objects.replacements.iter().rfind(|one| has_failed_recently(observed, one)) {
         Some(last) => format!("a day after the unsuccessful EtcdMemberReplacement {}", last.name),
-        None if maintenance::is_closed(inputs) => "when spec.maintenance.window opens".to_owned(),
+        None if maintenance::is_window_closed(inputs) => "when spec.maintenance.window opens".to_owned(),
         None => return format!("One of them is replaced when another {what} has capacity."),
     };
     format!("One of them is replaced {when}, if another {what} has capacity. To do it now: {command}.")
@@ -109,7 +109,7 @@ pub(crate) fn is_needed(inputs: Inputs, member: &Member) -> bool {
 
 /// Nodes and zones that a Pod must avoid, if its volume was created for a replacement that spreads the members.
 pub(crate) fn places_to_avoid(inputs: Inputs, volume: &Volume) -> Places {
-    let running = Running::waiting_for(inputs.observed, volume)
+    let running = RunningReplacement::waiting_for(inputs.observed, volume)
         .filter(|replacement| replacement.object.cause == ReplacementCause::SharesPlace);
     running.map(|replacement| full(inputs, replacement.name)).unwrap_or_default()
 }

@@ -33,7 +33,7 @@ use crate::observed::replacement::{Replacement, ReplacementCause};
 use crate::observed::{Inputs, Observed};
 
 /// An accepted EtcdMemberReplacement that is not finished.
-pub(crate) struct Running<'a> {
+pub(crate) struct RunningReplacement<'a> {
     pub(crate) object: &'a Replacement,
     /// Name of the member to replace.
     pub(crate) name: &'a str,
@@ -53,7 +53,7 @@ pub(crate) enum How {
     AddFirst,
 }
 
-impl<'a> Running<'a> {
+impl<'a> RunningReplacement<'a> {
     pub(crate) fn of(observed: &'a Observed) -> Option<Self> {
         observed.objects.replacements.iter().find_map(Self::accepted)
     }
@@ -112,7 +112,7 @@ impl<'a> Running<'a> {
 /// old one leaves.
 pub(crate) fn wanted_voters(roster: &Roster) -> usize {
     let Inputs { desired, observed } = roster.inputs;
-    let adds = Running::of(observed)
+    let adds = RunningReplacement::of(observed)
         .is_some_and(|replacement| replacement.how == How::AddFirst && replacement.member(roster).is_some());
     let voters = roster.voters.len();
     if adds && voters == desired.replicas { voters + 1 } else { desired.replicas }
@@ -122,8 +122,8 @@ pub(crate) fn wanted_voters(roster: &Roster) -> usize {
 pub(crate) fn replaced_voter_to_remove<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
     let Inputs { desired, observed } = roster.inputs;
     let voters = roster.voters.len();
-    let being_replaced =
-        Running::of(observed).and_then(|replacement| Some((replacement.how, replacement.member(roster)?)));
+    let being_replaced = RunningReplacement::of(observed)
+        .and_then(|replacement| Some((replacement.how, replacement.member(roster)?)));
     if let Some((How::SameVolume | How::NewVolume, member)) = being_replaced {
         let waits = must_wait_for_other_bad_data(roster);
         let leave = Disruption::Leave { member, list: voters };
@@ -140,7 +140,7 @@ pub(crate) fn replaced_voter_to_remove<'r>(roster: &'r Roster<'r>) -> Option<&'r
 /// have a common cause, which only a user can find (`repair`). The repair stops only if its member has not been removed yet.
 pub(crate) fn must_wait_for_other_bad_data(roster: &Roster) -> bool {
     let observed = roster.inputs.observed;
-    let Some(replacement) = Running::of(observed) else { return false };
+    let Some(replacement) = RunningReplacement::of(observed) else { return false };
     // A healthy member that had to move may have lost its data meanwhile. Then it leaves first, too.
     let has_bad_data = match replacement.object.cause {
         ReplacementCause::BadData
@@ -161,7 +161,7 @@ pub(crate) fn has_other_voter_with_bad_data(roster: &Roster, one: &Member) -> bo
 /// cancelled too late, the recorded change stays.
 pub(crate) fn intent_to_record(roster: &Roster, name: &str, volume: &Volume) -> Option<Intent> {
     let Inputs { desired, observed } = roster.inputs;
-    let replacement = Running::of(observed).and_then(|replacement| replacement.intent());
+    let replacement = RunningReplacement::of(observed).and_then(|replacement| replacement.intent());
     let is_for_this_volume = |intent: &Intent| match intent {
         Intent::Wipe(id) | Intent::Leave(id) | Intent::Compare(id) => {
             volume.identity.is_some_and(|(_, own)| own == *id)
@@ -191,7 +191,8 @@ pub(crate) fn wipe_of_discarded(roster: &Roster) -> Option<Intent> {
     let wipe = Intent::Wipe(member.id);
     let works = member.volume.is_some_and(|volume| is_usable(desired, volume))
         && (member.healthy || member.has_bad_data() || member.intent() == Some(wipe));
-    (works && Running::of(observed).is_none_or(|replacement| replacement.id != member.id)).then_some(wipe)
+    (works && RunningReplacement::of(observed).is_none_or(|replacement| replacement.id != member.id))
+        .then_some(wipe)
 }
 
 /// Whether a voter's data were compared, with any result.
@@ -215,7 +216,7 @@ fn comparison_intent(roster: &Roster, name: &str) -> Option<Intent> {
 
 /// Whether a volume waits for its next incarnation: its member has left the list, and no new volume was created
 /// instead.
-pub(crate) fn is_given_up(roster: &Roster, volume: &Volume) -> bool {
+pub(crate) fn awaits_next_incarnation(roster: &Roster, volume: &Volume) -> bool {
     let Inputs { desired, observed } = roster.inputs;
     let Some(Intent::Wipe(id)) = volume.intent else { return false };
     let replaced = observed.volumes.values().any(|other| other.replaces == Some(id));
@@ -227,19 +228,22 @@ pub(crate) fn is_given_up(roster: &Roster, volume: &Volume) -> bool {
 pub(crate) fn is_left_over(observed: &Observed, volume: &Volume) -> bool {
     let has_replacement_settings =
         volume.own_size || !volume.node_selector.is_empty() || volume.replaces.is_some();
-    has_replacement_settings && !volume.started && volume.incarnation == 0 && !is_asked_for(observed, volume)
+    has_replacement_settings
+        && !volume.started
+        && volume.incarnation == 0
+        && !is_for_running_replacement(observed, volume)
 }
 
 /// Whether a volume was created for the running replacement.
-pub(crate) fn is_asked_for(observed: &Observed, volume: &Volume) -> bool {
-    let replacement = Running::of(observed);
+pub(crate) fn is_for_running_replacement(observed: &Observed, volume: &Volume) -> bool {
+    let replacement = RunningReplacement::of(observed);
     replacement.is_some_and(|replacement| replacement.is_for_new_member(observed, volume))
 }
 
 /// Whether the replaced member's volume already records that the member leaves when the new one votes. True if nothing needs recording.
 pub(crate) fn is_leave_recorded(roster: &Roster) -> bool {
     let observed = roster.inputs.observed;
-    let replacement = Running::of(observed).filter(|replacement| replacement.how == How::AddFirst);
+    let replacement = RunningReplacement::of(observed).filter(|replacement| replacement.how == How::AddFirst);
     let Some(member) = replacement.as_ref().and_then(|replacement| replacement.member(roster)) else {
         return true;
     };

@@ -6,7 +6,7 @@ use quorate_api::replacement::Phase;
 
 use super::defragmentation::must_restart;
 use super::loaded_files::restarts_for_renewed_ca;
-use super::replacement::Running;
+use super::replacement::RunningReplacement;
 use super::unfit_node::must_move;
 use crate::actions::{Plan, StatusUpdate};
 use crate::observed::Inputs;
@@ -76,8 +76,8 @@ pub(crate) fn find_restart_cause(inputs: Inputs, name: &str, pod: &MemberPod) ->
 /// and the replacement needs the member to serve until the data are compared and the new member votes.
 pub(crate) fn is_replaced_instead(inputs: Inputs, name: &str) -> bool {
     let Inputs { desired, observed } = inputs;
-    let is_replaced =
-        Running::of(observed).is_some_and(|running| observed.record.members.get(name) == Some(&running.id));
+    let is_replaced = RunningReplacement::of(observed)
+        .is_some_and(|running| observed.record.members.get(name) == Some(&running.id));
     is_replaced || desired.spec.repair.mode == RepairMode::Auto && must_move(inputs, name).is_some()
 }
 

@@ -31,7 +31,7 @@ pub(crate) enum Disruption<'a> {
     /// A voter does not vote, and is still in the list.
     Absence(&'a Member<'a>),
     /// A healthy voter is to leave, no matter which one. All voters must be healthy.
-    Choice,
+    AnyHealthyVoterLeaves,
     /// A voter is removed on weaker evidence: it is only down, or its Pod has not gone yet. It must be the only one that
     /// is not healthy.
     OnlyFailure(&'a Member<'a>),
@@ -57,7 +57,7 @@ pub(crate) fn check_disruption(roster: &Roster, disruption: Disruption) -> Resul
         }
         Disruption::Absence(member) => others_have_quorum(roster.healthy_voters_except(member), voters)
             .map_err(DisruptionBlocker::Needed),
-        Disruption::Choice => require(roster.all_healthy(), DisruptionBlocker::NotServing),
+        Disruption::AnyHealthyVoterLeaves => require(roster.all_healthy(), DisruptionBlocker::NotServing),
         Disruption::OnlyFailure(member) => {
             require(roster.healthy_voters_except(member) + 1 == voters, DisruptionBlocker::OtherSilent)
         }

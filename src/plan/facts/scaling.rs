@@ -6,8 +6,8 @@ use quorate_etcd::version::Minor;
 
 use super::owned::is_ours;
 use super::replacement::{
-    How, Running, find_named_member, is_asked_for, is_given_up, is_left_over, replaced_voter_to_remove,
-    wanted_voters,
+    How, RunningReplacement, awaits_next_incarnation, find_named_member, is_for_running_replacement,
+    is_left_over, replaced_voter_to_remove, wanted_voters,
 };
 use super::roster::{LearnerRemovalCause, Member, Roster};
 use super::safety::Disruption;
@@ -63,7 +63,8 @@ impl<'a> Joiners<'a> {
                 }
                 None if names.len() < wanted_joiners => names.push(learner.name.clone()),
                 // The member that this learner replaces has failed meanwhile, and leaves first.
-                None if learner.volume.is_some_and(|volume| is_asked_for(observed, volume)) => {}
+                None if learner.volume.is_some_and(|volume| is_for_running_replacement(observed, volume)) => {
+                }
                 None => unwanted.push((learner, LearnerRemovalCause::NotNeeded)),
             }
         }
@@ -84,7 +85,8 @@ impl<'a> Joiners<'a> {
 
 /// The member that leaves for good, so that no other member starts on its volume.
 fn replaced_for_good(observed: &Observed) -> Option<&str> {
-    let replacement = Running::of(observed).filter(|replacement| replacement.how == How::NewVolume);
+    let replacement =
+        RunningReplacement::of(observed).filter(|replacement| replacement.how == How::NewVolume);
     replacement.map(|replacement| replacement.name)
 }
 
@@ -97,7 +99,7 @@ fn waits_for_a_member(roster: &Roster, name: &str, volume: &Volume) -> bool {
         && !is_left_over(observed, volume);
     // The volume can be used when the Pod of its old member is gone. On a lost node that may never happen.
     let has_stuck_pod = observed.pods.get(name).is_some_and(|pod| pod.is_overdue(observed.now));
-    is_unused || (!has_stuck_pod && is_given_up(roster, volume))
+    is_unused || (!has_stuck_pod && awaits_next_incarnation(roster, volume))
 }
 
 /// How many learners may join at the same time: two if all members run etcd 3.6 or later and there are no guests; otherwise one.
@@ -169,7 +171,7 @@ pub(crate) fn adds_first(roster: &Roster) -> bool {
 /// Whether a voter is to leave, and how soon.
 pub(crate) fn pending_removal(roster: &Roster) -> Option<Removal> {
     let Inputs { desired, observed } = roster.inputs;
-    let leaves_first = Running::of(observed)
+    let leaves_first = RunningReplacement::of(observed)
         .is_some_and(|running| running.how != How::AddFirst && running.member(roster).is_some());
     let (removal, is_next) = if leaves_first || roster.voters.len() > desired.replicas {
         (Removal::Next, true)
@@ -204,13 +206,14 @@ pub(crate) fn next_leaving_voters<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<
     if let Some(down) = newest_first().find(|member| member.is_down()) {
         return Vec::from_iter(safety::check_data_expendable(roster, down).is_ok().then_some(down));
     }
-    if safety::check_disruption(roster, Disruption::Choice).is_err() || !observed.record.is_removal_checked()
+    if safety::check_disruption(roster, Disruption::AnyHealthyVoterLeaves).is_err()
+        || !observed.record.is_removal_checked()
     {
         return Vec::new();
     }
     // Members that are being replaced, or that the operator is about to replace, leave first. Among those, and among the others, the
     // leader comes last.
-    let replaced = Running::of(observed).map(|replacement| replacement.id);
+    let replaced = RunningReplacement::of(observed).map(|replacement| replacement.id);
     let repaired = observed.objects.replacements.iter().filter(|replacement| {
         replacement.cause.is_repair() && !replacement.deleting && !replacement.phase().is_over()
     });

@@ -12,7 +12,7 @@ use quorate_api::cluster::RollOutSlot;
 
 use super::canary::{failure, has_passed, runs_spec};
 use super::maintenance::{awaits_window, lacks_slot, nears_quota, outdated_volumes};
-use super::replacement::Running;
+use super::replacement::RunningReplacement;
 use super::restart_cause::{RestartCause, find_restart_cause, is_replaced_instead};
 use super::restore;
 use crate::actions::{Ensure, Plan, Step};
@@ -119,7 +119,7 @@ fn member_pods(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)
 fn is_stuck(inputs: Inputs, name: &str) -> bool {
     let is_held =
         is_replaced_instead(inputs, name) || inputs.observed.checks.next_pods.obstacles.contains_key(name);
-    is_held && Running::of(inputs.observed).is_none()
+    is_held && RunningReplacement::of(inputs.observed).is_none()
 }
 
 fn needs_restarts(inputs: Inputs) -> bool {

@@ -18,7 +18,7 @@ use crate::observed::member_pod;
 use crate::tls::pem;
 
 /// The mirrors that have this EtcdCluster as a site, as a list for users.
-pub fn using(mirrors: &[EtcdMirror], namespace: &str, cluster: &str) -> String {
+pub fn mirrors_using(mirrors: &[EtcdMirror], namespace: &str, cluster: &str) -> String {
     let found = mirrors.iter().filter_map(|mirror| {
         let own_namespace = mirror.namespace()?;
         let mut clusters = mirror.spec.sites.iter().filter_map(|site| site.cluster_ref.as_ref());
@@ -278,7 +278,7 @@ impl MirrorOutline {
     }
 
     /// Whether an EtcdMirror counts for conflicts with others: it is neither stopped nor being deleted.
-    pub fn counts(object: &EtcdMirror) -> bool {
+    pub fn counts_for_conflicts(object: &EtcdMirror) -> bool {
         object.metadata.deletion_timestamp.is_none() && object.spec.state != MirrorState::Stopped
     }
 }

@@ -85,7 +85,7 @@ pub fn switchover_warnings(status: &EtcdMirrorStatus) -> Vec<String> {
 }
 
 /// Advice if the failover that the status offers would wait for a gap of revisions. Uses the last gap that was measured.
-pub fn failover_gap(name: &str, spec: &EtcdMirrorSpec, status: &EtcdMirrorStatus) -> Option<String> {
+pub fn failover_gap_advice(name: &str, spec: &EtcdMirrorSpec, status: &EtcdMirrorStatus) -> Option<String> {
     // The gap is the follower's, so it does not matter if the follower is given up.
     let loses_source = status.source.as_ref() == Some(&status.failover.as_ref()?.site);
     let remaining = status.target.as_ref()?;

@@ -52,9 +52,14 @@ pub fn status(
     if let Some(agent) = any_agent_answer(observed) {
         fill_numbers(&mut status, agent, now);
     }
-    let failover_gap = readiness::failover_gap(&desired.name, &desired.spec, &status);
-    let inputs =
-        StatusInputs { desired, observed, plan, agent: current_agent_answer(observed, plan), failover_gap };
+    let failover_gap_advice = readiness::failover_gap_advice(&desired.name, &desired.spec, &status);
+    let inputs = StatusInputs {
+        desired,
+        observed,
+        plan,
+        agent: current_agent_answer(observed, plan),
+        failover_gap_advice,
+    };
     status.phase = Some(inputs.phase().to_owned());
     status.ignored = pattern_statuses(desired, before, any_agent_answer(observed));
     let agreed = inputs.agent.and_then(|agent| agent.agreed_term(&desired.spec.active));
@@ -331,7 +336,7 @@ struct StatusInputs<'a> {
     /// The agent's answer, if it uses the current configuration file.
     agent: Option<&'a AgentStatus>,
     /// Advice if a failover would have to wait for a large gap of revisions.
-    failover_gap: Option<String>,
+    failover_gap_advice: Option<String>,
 }
 
 impl StatusInputs<'_> {
@@ -387,7 +392,7 @@ impl StatusInputs<'_> {
         let is_in_spec = self.desired.spec.gives_up.as_ref() == Some(&gives_up(failover));
         let lost = &failover.site;
         let remaining = &self.desired.other(&failover.site).name;
-        let gap = self.failover_gap.as_ref().map(|gap| format!(" {gap}")).unwrap_or_default();
+        let gap = self.failover_gap_advice.as_ref().map(|gap| format!(" {gap}")).unwrap_or_default();
         (!is_in_spec).then(|| format!(
             "To go on at {remaining} without {lost}, commit `active: {remaining}` and `{failover}`, or run: kubectl quorate \
              mirror switch {} --gives-up {lost}. Writes that only {lost} has will be missing.{gap}",

@@ -80,7 +80,7 @@ fn with_resources_of_pod(desired: &Desired, pod: &MemberPod) -> Option<Desired> 
 
 /// The annotations for a Pod that was resized to the resources of the current spec. A template that differed for another reason
 /// still differs afterwards.
-pub(crate) fn marks_of_resources(desired: &Desired, pod: &MemberPod) -> Value {
+pub(crate) fn annotations_after_resize(desired: &Desired, pod: &MemberPod) -> Value {
     let former = with_resources_of_pod(desired, pod).map(|former| template_hash(&former));
     let template = if former == pod.template { Some(template_hash(desired)) } else { pod.template.clone() };
     json!({
@@ -151,7 +151,7 @@ mod tests {
         let mut old = pod(&desired(&json!({}), "quorate:1"));
         let larger = desired(&json!({"resources": {"requests": {"memory": "1Gi"}}}), "quorate:1");
         assert_eq!(Drift::of(&larger, &old), Some(Drift::Resources));
-        let marks = marks_of_resources(&larger, &old);
+        let marks = annotations_after_resize(&larger, &old);
         assert_eq!(marks[names::TEMPLATE], template_hash(&larger));
         let both = json!({"resources": {"requests": {"memory": "1Gi"}}, "logLevel": "Warn"});
         assert_eq!(Drift::of(&desired(&both, "quorate:1"), &old), Some(Drift::Edited));

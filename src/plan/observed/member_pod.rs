@@ -18,7 +18,7 @@ use crate::tls::loaded_files::LoadedFiles;
 
 /// Time in which any Pod gets a node, and then its volumes and images. An autoscaler needs some minutes, and a volume that comes from a
 /// dead node takes six.
-pub const STARTING: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
+pub const START_TIMEOUT: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
 /// Time in which a Pod without data becomes ready.
 pub const READY_TIMEOUT: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
 /// Time after the end of its grace period at which a deleted Pod should be gone.
@@ -53,7 +53,7 @@ pub struct MemberPod {
     /// Whether the kubelet's last report says that the etcd container is ready. If the Pod is not ready all the same,
     /// the kubelet does not report any more: the control plane then changes the Pod's condition, but not the state of
     /// its containers.
-    pub last_called_ready: bool,
+    pub kubelet_said_ready: bool,
     /// Hash of the template that the Pod was created from.
     pub template: Option<String>,
     /// Hash of the settings with which its member was started ([`names::SETTINGS`]); `None` if 0.1.0 created
@@ -132,7 +132,7 @@ pub struct MemberPod {
     pub tolerations: Vec<Toleration>,
     /// The scheduler's message, if it finds no node.
     pub unschedulable: Option<String>,
-    /// Whether it is still within [`STARTING`], so that the lack of a node, a volume or an image is no failure.
+    /// Whether it is still within [`START_TIMEOUT`], so that the lack of a node, a volume or an image is no failure.
     pub may_wait: bool,
     /// Whether Kubernetes ends it for a drain, a shutdown or another Pod.
     pub disrupted: bool,
@@ -208,13 +208,13 @@ impl MemberPod {
     /// Whether the kubelet seems to have stopped reporting: its last report says that etcd is ready, but the Pod is
     /// marked as not ready, or is being deleted.
     pub fn has_fallen_silent(&self) -> bool {
-        self.last_called_ready && (!self.ready || self.deleting)
+        self.kubelet_said_ready && (!self.ready || self.deleting)
     }
 
     /// How etcd or the guard last ended, if the kubelet has not reported the container ready since. A member that was
     /// healthy again before its kubelet stopped reporting is not down because of an earlier end.
-    pub(crate) fn standing_exit(&self) -> Option<&GuardReport> {
-        if self.ready || self.last_called_ready {
+    pub(crate) fn unresolved_exit(&self) -> Option<&GuardReport> {
+        if self.ready || self.kubelet_said_ready {
             return None;
         }
         self.last_exit.as_ref()
@@ -222,7 +222,7 @@ impl MemberPod {
 
     /// Why etcd last ended, if it ended by itself and is not ready again.
     pub fn failure(&self) -> Option<Failure> {
-        let report = self.standing_exit()?;
+        let report = self.unresolved_exit()?;
         Failure::of(&Exit {
             exit: report.exit,
             signal: report.signal,
@@ -241,13 +241,13 @@ impl MemberPod {
     /// Whether etcd has opened the member's data and then ended by itself. Before it opens them, it checks its flags,
     /// and refuses data of a newer minor version without changing them.
     pub(crate) fn has_opened_data(&self) -> bool {
-        let ended = self.standing_exit().is_some_and(|report| report.cause.is_none());
+        let ended = self.unresolved_exit().is_some_and(|report| report.cause.is_none());
         ended && !matches!(self.failure(), Some(Failure::BadFlags | Failure::VersionRefused))
     }
 
     /// The guard's refusal to start etcd on this volume, if it is the latest end.
     pub fn refusal(&self) -> Option<&GuardReport> {
-        self.standing_exit().filter(|report| report.cause.is_some())
+        self.unresolved_exit().filter(|report| report.cause.is_some())
     }
 }
 
@@ -272,9 +272,9 @@ pub(crate) fn waits_since(pod: &Pod) -> Option<jiff::Timestamp> {
     scheduled.or_else(|| pod.creation_timestamp()).map(|at| at.0)
 }
 
-/// Whether a Pod that has waited since then is still within [`STARTING`].
+/// Whether a Pod that has waited since then is still within [`START_TIMEOUT`].
 pub(crate) fn may_wait(since: Option<jiff::Timestamp>, now: jiff::Timestamp) -> bool {
-    since.is_some_and(|since| now.duration_since(since) <= STARTING)
+    since.is_some_and(|since| now.duration_since(since) <= START_TIMEOUT)
 }
 
 /// Marks the Pods whose UIDs are listed in the restart annotation of any Pod.

@@ -257,7 +257,7 @@ impl Observed {
     }
 
     /// The hash of each voter's data at the last comparison, as text for users.
-    pub(crate) fn holdings(&self) -> String {
+    pub(crate) fn describe_hashes(&self) -> String {
         let hashes = self.comparison.hashes.iter().flatten();
         let hashes_by_name: Vec<String> =
             hashes.map(|(id, held)| format!("{} {:08x}", self.name_of(*id), held.hash)).collect();

@@ -14,7 +14,7 @@ use quorate_etcd::version::Version;
 
 use super::container::{etcd_command, etcd_of};
 use super::guard_report::{GuardReport, OUT_OF_MEMORY};
-use super::member_pod::{MemberPod, READY_TIMEOUT, STARTING, may_wait, waits_since};
+use super::member_pod::{MemberPod, READY_TIMEOUT, START_TIMEOUT, may_wait, waits_since};
 use super::read_limits::pod_limits;
 use crate::manifests::backup_store::words;
 use crate::manifests::guard::{IMAGE_DIR, IMAGE_VOLUME};
@@ -49,7 +49,7 @@ impl MemberPod {
         let scheduled = condition("PodScheduled").and_then(|condition| condition.last_transition_time);
         let mut all = status.init_container_statuses.iter().flatten().chain(&containers);
         let is_stuck = etcd.is_some()
-            && scheduled.is_some_and(|since| now.duration_since(since.0) > STARTING)
+            && scheduled.is_some_and(|since| now.duration_since(since.0) > START_TIMEOUT)
             && all.all(|container| !is_running(container) && last_end(container).is_none());
         let running_since =
             etcd.and_then(|etcd| Some(etcd.state.as_ref()?.running.as_ref()?.started_at.as_ref()?.0));
@@ -88,7 +88,7 @@ impl MemberPod {
             deleting: pod.metadata.deletion_timestamp.is_some(),
             grace_ends_at: pod.metadata.deletion_timestamp.as_ref().map(|at| at.0),
             ready: condition("Ready").is_some_and(|condition| condition.status == "True"),
-            last_called_ready: etcd.is_some_and(|container| container.ready),
+            kubelet_said_ready: etcd.is_some_and(|container| container.ready),
             template: pod.annotations().get(names::TEMPLATE).cloned(),
             settings: pod.annotations().get(names::SETTINGS).cloned(),
             resources: pod
@@ -323,6 +323,6 @@ fn is_behind_its_spec(pod: &Pod, etcd: Option<&ContainerStatus>) -> Option<bool>
 fn describe_stuck_container(name: &str) -> String {
     format!(
         "no container of the Pod {name} has started in {} minutes: it waits for a volume, a Secret or an image (kubectl describe pod {name})",
-        STARTING.as_mins()
+        START_TIMEOUT.as_mins()
     )
 }

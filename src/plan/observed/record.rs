@@ -14,7 +14,7 @@ use crate::names;
 
 /// Maximum number of bootstraps. If six have failed, another one would fail, too. When a backup replaces the cluster's data, the
 /// bootstraps are counted from the next multiple of this number.
-pub const INCARNATIONS: i32 = 6;
+pub const MAX_BOOTSTRAP_ATTEMPTS: i32 = 6;
 
 /// The part of the status that the planner's decisions depend on. The rest only informs users.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -167,9 +167,12 @@ impl Record {
     }
 
     /// Whether the cluster restarts from a backup, in place of data that a user has chosen to discard.
-    pub(crate) fn gives_data_up(&self) -> bool {
+    pub(crate) fn discards_data(&self) -> bool {
         self.cluster_id.is_none()
-            && self.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.incarnation >= INCARNATIONS)
+            && self
+                .bootstrap
+                .as_ref()
+                .is_some_and(|bootstrap| bootstrap.incarnation >= MAX_BOOTSTRAP_ATTEMPTS)
     }
 
     /// Number of recorded voters; before the cluster is recorded, the number of first members.

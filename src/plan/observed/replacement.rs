@@ -66,9 +66,9 @@ impl ReplacementCause {
         let is_true = |name: &str| object.annotations().get(name).is_some_and(|text| text == "true");
         if object.labels().get(names::CREATED_BY).is_none_or(|by| by != names::REPAIR) {
             Self::Requested
-        } else if is_true(names::COUNTED) {
+        } else if is_true(names::WAS_ONLY_DOWN) {
             Self::Down
-        } else if is_true(names::APART) {
+        } else if is_true(names::SHARES_PLACE) {
             Self::SharesPlace
         } else if object.spec.strategy == ReplacementStrategy::AddFirst {
             Self::Moves

@@ -68,9 +68,9 @@ pub struct PodCount {
 #[derive(Debug, PartialEq)]
 pub enum Next {
     /// Creates the Pod that checks the backup, in one of two sizes.
-    Check([Value; 2]),
+    BeginTest([Value; 2]),
     /// Deletes the Pod of the check, which has this UID.
-    EndCheck(String),
+    EndTest(String),
     /// Stores which backup has passed the check.
     Pin(CheckedBackup),
     Order(RestoreOrder),
@@ -80,11 +80,11 @@ pub enum Next {
     /// Reports what a user has to solve; then the restore goes on.
     Stall(Reason, String),
     /// Nothing is left to do: the EtcdRestore has ended.
-    Rest,
+    Idle,
 }
 
 /// Name of the Pod that checks the backup.
-pub fn pod_name(task: &Task) -> String {
+pub fn test_pod_name(task: &Task) -> String {
     format!("{}-restore", task.name)
 }
 
@@ -94,10 +94,10 @@ pub fn next(restore: &EtcdRestore, observed: &Observed, installation: &Installat
     let is_over = status.phase.is_some_and(Phase::is_over);
     let own = observed.check.as_ref().filter(|check| is_controlled_by(&task.uid, &check.found));
     if let Some(check) = own.filter(|check| !check.pod.deleting && (is_over || status.backup.is_some())) {
-        return Next::EndCheck(check.pod.uid.clone());
+        return Next::EndTest(check.pod.uid.clone());
     }
     if is_over {
-        return Next::Rest;
+        return Next::Idle;
     }
     let ends = |phase, why: String| {
         Next::Report(
@@ -347,7 +347,7 @@ fn check_backup(
     let requested = &restore.spec.from;
     let cluster = target_cluster(restore, observed)?;
     let name = &task.cluster;
-    let pod = pod_name(&task);
+    let pod = test_pod_name(&task);
     if cluster.spec.handover.is_some() {
         return Err(format!("{name} has a handover. Finish it, and remove spec.handover"));
     }
@@ -379,7 +379,7 @@ fn check_backup(
         }
         let pods = restore_test::test_pod_manifests(&task, &pod, cluster, installation, &from)
             .ok_or_else(|| format!("The spec of {name} is invalid. Correct it as its status says"))?;
-        return Ok(Next::Check(match revision {
+        return Ok(Next::BeginTest(match revision {
             Some(revision) => pods.map(|pod| awaiting_revision(&pod, revision)),
             None => pods,
         }));
@@ -398,7 +398,7 @@ fn check_backup(
     }
     // The test is repeated if the store of the schedule was edited, or if a drain has ended the Pod before it had a result.
     if test_pod.pod.starts_from != Some(mark(&from)) || (test_pod.pod.disrupted && test_pod.pod.ended()) {
-        return Ok(Next::EndCheck(test_pod.pod.uid.clone()));
+        return Ok(Next::EndTest(test_pod.pod.uid.clone()));
     }
     let Some(result) = restore_test::test_result(test_pod, now) else { return Ok(checking) };
     if let Some(why) = result.problem {

@@ -7,7 +7,7 @@ use kube::{Resource as _, ResourceExt as _};
 use quorate_api::EtcdCluster;
 use quorate_api::backup::BackupStore;
 
-use crate::backup::manifests::LONGEST_SECONDS;
+use crate::backup::manifests::JOB_DEADLINE_SECONDS;
 use crate::manifests::backup_store::{StoreAccess, access, prefer_node_of_store};
 use crate::manifests::base::{
     self, PodManifest, SMALL_REQUESTS, resource_requirements, restricted_container,
@@ -16,7 +16,7 @@ use crate::manifests::guard::PROGRAM;
 use crate::manifests::restore::{SURVIVOR, read_only};
 
 /// What the Pods of a command are derived from.
-pub struct Model<'a> {
+pub struct CommandPodTemplate<'a> {
     pub cluster: &'a EtcdCluster,
     /// The spec of a member's Pod.
     pub member: PodSpec,
@@ -24,7 +24,7 @@ pub struct Model<'a> {
     pub image: String,
 }
 
-impl Model<'_> {
+impl CommandPodTemplate<'_> {
     /// The Pod that reads a member's volume, on the `node` of the member's own Pod, since most volumes are attached to one node at a
     /// time. It comes in two sizes: few requests fit on a full node, and where a LimitRange refuses them it permits a member's.
     pub fn inspection_pod(&self, member: &str, node: Option<&str>, seconds: i64) -> [Pod; 2] {
@@ -62,7 +62,7 @@ impl Model<'_> {
             ..restricted_container("receive", &self.image)
         };
         let name = format!("{}-upload-", self.cluster.name_any());
-        let mut pod = self.pod(name, LONGEST_SECONDS.into(), container, volumes);
+        let mut pod = self.pod(name, JOB_DEADLINE_SECONDS.into(), container, volumes);
         // The volume may be bound to this node or zone, where a member must mount it.
         pod.spec.node_selector.clone_from(&self.member.node_selector);
         let node_affinity = self.member.affinity.clone().and_then(|all| all.node_affinity);

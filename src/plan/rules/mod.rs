@@ -72,11 +72,11 @@ const RULES: &[(Work, Rule)] = &[
 ];
 
 pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
-    plan_beside(desired, observed, Vec::new())
+    plan_with_findings(desired, observed, Vec::new())
 }
 
 /// The plan as if an earlier rule had found these problems. Tests use it to show what each reason blocks.
-pub fn plan_beside(desired: &Desired, observed: &Observed, problems: Vec<Finding>) -> Plan {
+pub fn plan_with_findings(desired: &Desired, observed: &Observed, problems: Vec<Finding>) -> Plan {
     let cluster = Cluster::of(Inputs { desired, observed });
     let mut draft = Draft::default();
     draft.findings = problems;

@@ -9,7 +9,7 @@ use quorate_api::reason::Reason;
 use super::conditions::{lists_unhealthy_members, worst_condition};
 use super::summary::Summary;
 use crate::actions::reason::ClusterReason;
-use crate::facts::replacement::Running;
+use crate::facts::replacement::RunningReplacement;
 use crate::facts::restore;
 use crate::facts::scaling::next_leaving_voters;
 use crate::mode::Mode;
@@ -75,7 +75,7 @@ fn restore_headline(summary: &Summary, mechanism: Reason) -> Headline {
 }
 
 fn replacement_headline(summary: &Summary, worst: &Statement) -> Headline {
-    let Running { object, name, .. } = Running::of(summary.inputs.observed)?;
+    let RunningReplacement { object, name, .. } = RunningReplacement::of(summary.inputs.observed)?;
     let mechanisms = [Reason::Replacing, Reason::Scaling, Reason::Recovering, Reason::MemberDown];
     if worst.type_ == READY
         || !mechanisms.contains(&worst.reason)

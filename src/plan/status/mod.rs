@@ -29,7 +29,7 @@ use self::roll_out::roll_out;
 use self::summary::{Summary, statement_of};
 use crate::actions::finding::Finding;
 use crate::desired::Desired;
-use crate::desired::quota::{in_force, of_members};
+use crate::desired::quota::{effective_quota, quota_of_members};
 use crate::facts::{aliases, last_good};
 use crate::names;
 use crate::observed::record::Record;
@@ -54,7 +54,7 @@ pub fn status(
     status.revision = summary.answers().map(|answer| answer.revision).max().or(before.revision);
     status.db = describe_database_size(summary.inputs, &members).or_else(|| before.db.clone());
     status.member_quota =
-        of_members(observed).and_then(|bytes| i64::try_from(bytes.min(desired.quota_bytes)).ok());
+        quota_of_members(observed).and_then(|bytes| i64::try_from(bytes.min(desired.quota_bytes)).ok());
     status.alarms = observed
         .alarms()
         .into_iter()
@@ -225,7 +225,7 @@ fn describe_database_size(inputs: Inputs, members: &[MemberStatus]) -> Option<St
     let largest = members.iter().filter_map(|member| member.db_size).max()?;
     let bytes = u64::try_from(largest).unwrap_or_default();
     Some(
-        DbUsage { used: &format_bytes(bytes), quota: &inputs.desired.quota_text(in_force(inputs)) }
+        DbUsage { used: &format_bytes(bytes), quota: &inputs.desired.quota_text(effective_quota(inputs)) }
             .to_string(),
     )
 }

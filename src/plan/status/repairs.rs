@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use quorate_api::repair::{Repair, RepairCause, RepairsStatus};
 use quorate_api::replacement::Phase;
 
-use crate::facts::replacement::Running;
+use crate::facts::replacement::RunningReplacement;
 use crate::observed::Observed;
 use crate::observed::member_volume::Intent;
 use crate::observed::replacement::Replacement;
@@ -52,7 +52,7 @@ fn without_replacement(observed: &Observed) -> Option<Repair> {
             observed.volumes.get(*name).is_some_and(|volume| volume.intent == Some(Intent::Wipe(**id)));
         is_wiped && record.is_discarded(**id) && record.is_witness(**id)
     })?;
-    Running::of(observed).is_none_or(|replacement| replacement.id != *id).then(|| Repair {
+    RunningReplacement::of(observed).is_none_or(|replacement| replacement.id != *id).then(|| Repair {
         time: observed.now.to_string(),
         member: name.clone(),
         member_id: id.to_string(),

@@ -9,7 +9,7 @@ use crate::actions::finding::Finding;
 use crate::actions::reason::ClusterReason;
 use crate::cluster::Cluster;
 use crate::facts::foreign;
-use crate::facts::replacement::Running;
+use crate::facts::replacement::RunningReplacement;
 use crate::facts::roster::Roster;
 use crate::mode::Work;
 use crate::observed::{Inputs, member_pod};
@@ -104,8 +104,8 @@ impl<'a> Summary<'a> {
         let restarts = observed.pods.get(name).is_none_or(|pod| {
             let is_new = pod
                 .created
-                .is_some_and(|created| observed.now.duration_since(created) < member_pod::STARTING);
-            let has_no_kubelet = pod.last_called_ready && !pod.ready || pod.is_overdue(observed.now);
+                .is_some_and(|created| observed.now.duration_since(created) < member_pod::START_TIMEOUT);
+            let has_no_kubelet = pod.kubelet_said_ready && !pod.ready || pod.is_overdue(observed.now);
             !has_no_kubelet && (pod.deleting || is_new && !pod.has_served() && pod.last_exit.is_none())
         });
         let message = format!(
@@ -201,9 +201,11 @@ impl<'a> Summary<'a> {
         );
         let refused =
             self.first_of(&[ClusterReason::MembershipRefused]).map(|refused| refused.message.clone());
-        let replacement = Running::of(self.inputs.observed).map(|Running { object, name, .. }| {
-            format!("EtcdMemberReplacement {} for {name} is running.", object.name)
-        });
+        let replacement = RunningReplacement::of(self.inputs.observed).map(
+            |RunningReplacement { object, name, .. }| {
+                format!("EtcdMemberReplacement {} for {name} is running.", object.name)
+            },
+        );
         [Some(state), refused, replacement].into_iter().flatten().collect::<Vec<_>>().join(" ")
     }
 

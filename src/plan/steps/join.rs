@@ -3,7 +3,7 @@
 use quorate_etcd::MemberId;
 
 use crate::actions::{Ensure, Plan};
-use crate::facts::replacement::Running;
+use crate::facts::replacement::RunningReplacement;
 use crate::facts::roster::{Member, Roster};
 use crate::facts::scaling::Joiners;
 use crate::kind::ObjectKind;
@@ -15,7 +15,8 @@ use crate::observed::{Inputs, Observed};
 pub(crate) fn new_volumes(inputs: Inputs, joiners: &Joiners, plan: &mut Plan) {
     let Inputs { desired, observed } = inputs;
     let first = observed.record.next_serial;
-    let mut replacement = Running::of(observed).filter(|replacement| !replacement.has_volume(observed));
+    let mut replacement =
+        RunningReplacement::of(observed).filter(|replacement| !replacement.has_volume(observed));
     for serial in (first..).take(joiners.lacking) {
         let name = names::member(&desired.name, serial);
         let overrides = replacement
@@ -28,7 +29,7 @@ pub(crate) fn new_volumes(inputs: Inputs, joiners: &Joiners, plan: &mut Plan) {
     }
 }
 
-fn volume_overrides<'a>(replacement: &Running<'a>) -> volumes::VolumeOverrides<'a> {
+fn volume_overrides<'a>(replacement: &RunningReplacement<'a>) -> volumes::VolumeOverrides<'a> {
     let spec = &replacement.object.spec;
     volumes::VolumeOverrides {
         replaces: Some(replacement.id),

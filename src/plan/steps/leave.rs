@@ -7,7 +7,7 @@ use crate::actions::deletion::PodDeletion;
 use crate::actions::{Plan, Step};
 use crate::desired::Desired;
 use crate::facts::owned::owns_pod;
-use crate::facts::replacement::{How, Running};
+use crate::facts::replacement::{How, RunningReplacement};
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety::{Disruption, DisruptionBlocker};
 use crate::facts::{budget, safety};
@@ -119,7 +119,7 @@ fn move_leadership(roster: &Roster, leaving: &[&Member], why: Departure) -> Resu
 ///
 /// In a change from two voters to one the member runs until it is removed, because the other one alone has no quorum before.
 fn stop_before_volume_reuse(roster: &Roster, member: &Member) -> Result<Option<Step>, RemovalWait> {
-    let is_wiped = Running::of(roster.inputs.observed)
+    let is_wiped = RunningReplacement::of(roster.inputs.observed)
         .is_some_and(|running| running.id == member.id && running.how == How::SameVolume);
     if !is_wiped || safety::check_disruption(roster, Disruption::Absence(member)).is_err() {
         return Ok(None);

@@ -85,7 +85,7 @@ pub struct Credentials {
     /// The operator's client certificate, if it can be used.
     pub operator: Option<ClientIdentity>,
     /// When the Secrets were read.
-    pub looked_at: Timestamp,
+    pub read_at: Timestamp,
     /// Content of each member's Secret.
     pub stored: BTreeMap<String, MemberSecret>,
     /// Results of test connections to each member, which are only made during a CA rotation.
@@ -531,7 +531,7 @@ pub fn stored(secret: &Secret) -> Option<MemberSecret> {
 }
 
 /// Content of the user's own Secrets for members. It is not known when they were changed, so `now` is used.
-pub fn brought_version<'a>(secrets: impl Iterator<Item = &'a Secret>, now: Timestamp) -> MemberSecret {
+pub fn user_secrets_content<'a>(secrets: impl Iterator<Item = &'a Secret>, now: Timestamp) -> MemberSecret {
     MemberSecret { server: Vec::new(), version: content_hash(secrets), issued: now }
 }
 

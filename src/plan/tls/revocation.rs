@@ -131,7 +131,7 @@ impl Ledger {
     }
 
     /// Revokes the certificates of EtcdUsers that are not among `users`, or that ask for it. `is_kept` names users that could not be read.
-    pub fn end_users(&mut self, users: &[EtcdUser], is_kept: impl Fn(&str) -> bool, now: Timestamp) {
+    pub fn revoke_users(&mut self, users: &[EtcdUser], is_kept: impl Fn(&str) -> bool, now: Timestamp) {
         let current = users.iter().filter(|user| user.metadata.deletion_timestamp.is_none());
         let current: BTreeMap<String, Holder> =
             current.map(|user| (user.user_name(), Holder::user(user))).collect();
@@ -144,7 +144,7 @@ impl Ledger {
     }
 
     /// Revokes the certificates of mirrors whose namespace is not in this value of the consent's annotation.
-    pub fn end_mirrors(&mut self, consent: Option<&String>, now: Timestamp) {
+    pub fn revoke_mirrors(&mut self, consent: Option<&String>, now: Timestamp) {
         self.revoke(
             |holder| holder.user.is_none() && !names::allows_mirrors(consent, holder.namespace()),
             now,

@@ -77,7 +77,7 @@ pub fn due(desired: &Desired, credentials: &Credentials, members: &[String]) -> 
     let every_member = |seen: fn(&Presented) -> bool| {
         members.iter().all(|member| credentials.presented.get(member).is_some_and(seen))
     };
-    let now = credentials.looked_at;
+    let now = credentials.read_at;
     let renew_before = desired.lifetimes.renew_before;
     match authority.stage {
         RotationStage::Settled => {

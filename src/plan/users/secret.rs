@@ -57,7 +57,7 @@ fn is_own(user: &EtcdUser, certificate: &str) -> bool {
 }
 
 /// Whether the Secret has a password exactly if the user asks for one.
-pub fn has_its_login(user: &EtcdUser, secret: &Secret) -> bool {
+pub fn matches_password_setting(user: &EtcdUser, secret: &Secret) -> bool {
     password(secret).is_some() == user.spec.password
 }
 
@@ -67,7 +67,7 @@ pub fn has_its_login(user: &EtcdUser, secret: &Secret) -> bool {
 pub fn of_former_ca(ca: &ClientCa, user: &EtcdUser, secret: &Secret, now: Timestamp) -> Option<Fields> {
     let mut fields = certificate_fields(secret);
     let certificate = fields.get("tls.crt")?;
-    let may_work = has_its_login(user, secret)
+    let may_work = matches_password_setting(user, secret)
         && credentials::common_name(certificate) == common_name(user)
         && credentials::end_of(certificate).is_ok_and(|end| end > now);
     fields.insert("ca.crt".to_owned(), ca.trust.clone());
@@ -75,7 +75,7 @@ pub fn of_former_ca(ca: &ClientCa, user: &EtcdUser, secret: &Secret, now: Timest
 }
 
 /// Whether the user asks for a revocation that is not yet noted on its Secret.
-pub fn is_asked_to_end(user: &EtcdUser, secret: &Secret) -> bool {
+pub fn asks_for_revocation(user: &EtcdUser, secret: &Secret) -> bool {
     revocation_request(user).is_some_and(|request| secret.annotations().get(names::REVOKE) != Some(&request))
 }
 
@@ -144,7 +144,7 @@ pub fn manifest(
         .map(|name| (name.to_owned(), Value::Null))
         .collect();
     let is_current = removed.is_empty()
-        && !is_asked_to_end(user, secret)
+        && !asks_for_revocation(user, secret)
         && fields.iter().all(|(name, value)| text_field(secret, name).as_ref() == Ok(value))
         && secret.owner_references().iter().any(|owner| owner.uid == uid);
     metadata.as_object_mut()?.insert("resourceVersion".to_owned(), secret.resource_version().into());

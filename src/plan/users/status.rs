@@ -64,7 +64,7 @@ impl Obstacle {
 
     /// Whether the operator treats the user as having no access, so that its deletion does not wait. Should the cluster serve again,
     /// the user's marker role in etcd (U-2) shows that it must be removed.
-    pub fn ends_access(&self) -> bool {
+    pub fn counts_as_no_access(&self) -> bool {
         matches!(self, Self::Missing | Self::Unwatched | Self::NoTls | Self::Hibernated)
     }
 
@@ -101,7 +101,7 @@ pub enum InEtcd {
 
 /// What has become of the user's Secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum InSecret {
+pub enum SecretOutcome {
     /// The Secret is up to date. Has the expiry of the certificate, if the operator issues one.
     Written(Option<Timestamp>),
     /// The Secret is up to date, but keeps its certificate until all members accept the new CA.
@@ -115,7 +115,7 @@ pub enum InSecret {
 
 /// The user's measured size and certificate check, and the cluster's token mode.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Circumstances<'a> {
+pub struct UserChecks<'a> {
     /// `None` if the user's keys were not measured.
     pub size: Option<Size>,
     /// Whether the user's cluster has `spec.auth.jwt`.
@@ -126,7 +126,7 @@ pub struct Circumstances<'a> {
     pub acceptance: Option<&'a Acceptance>,
 }
 
-impl Circumstances<'_> {
+impl UserChecks<'_> {
     /// Why the user's certificate may not work. If no member could be asked, a user that was Ready with this certificate stays Ready.
     fn why_certificate_may_fail(self, user: &EtcdUser, was_ready: bool) -> Option<(Reason, String)> {
         let (namespace, cluster) = user.cluster();
@@ -168,8 +168,8 @@ pub fn status(
     user: &EtcdUser,
     refusal: Option<&Refusal>,
     etcd: &InEtcd,
-    secret: &InSecret,
-    circumstances: Circumstances,
+    secret: &SecretOutcome,
+    circumstances: UserChecks,
     now: Timestamp,
 ) -> UserStatus {
     let mut status = user.status.clone().unwrap_or_default();
@@ -179,18 +179,18 @@ pub fn status(
         status.size_bytes = i64::try_from(size.bytes).ok();
     }
     match secret {
-        InSecret::Written(ends) => {
+        SecretOutcome::Written(ends) => {
             status.secret = Some(user.secret_name());
             status.certificate_expires = ends.map(|ends| ends.to_string());
         }
-        InSecret::Taken => {
+        SecretOutcome::Taken => {
             status.secret = None;
             status.certificate_expires = None;
         }
-        InSecret::OfFormerCa | InSecret::Untouched | InSecret::Failed(_) => {}
+        SecretOutcome::OfFormerCa | SecretOutcome::Untouched | SecretOutcome::Failed(_) => {}
     }
     let expiry_changed = status.certificate_expires != previous_expiry;
-    let certificate_doubt = if matches!(secret, InSecret::Written(Some(_))) {
+    let certificate_doubt = if matches!(secret, SecretOutcome::Written(Some(_))) {
         circumstances.why_certificate_may_fail(user, is_true(&status.conditions, READY) && !expiry_changed)
     } else {
         None
@@ -200,11 +200,14 @@ pub fn status(
         InEtcd::Absent | InEtcd::Taken => status.cluster_id = None,
         // An outage leaves the conditions alone if the user is Ready, its spec is unchanged, and its Secret has no problem.
         InEtcd::Unknown(obstacle)
-            if !obstacle.ends_access()
+            if !obstacle.counts_as_no_access()
                 && !matches!(obstacle, Obstacle::Invalid(_))
                 && refusal.is_none()
                 && (!expiry_changed || certificate_doubt.is_none())
-                && matches!(secret, InSecret::Written(_) | InSecret::OfFormerCa | InSecret::Untouched)
+                && matches!(
+                    secret,
+                    SecretOutcome::Written(_) | SecretOutcome::OfFormerCa | SecretOutcome::Untouched
+                )
                 && status.observed_generation == user.metadata.generation
                 && is_true(&status.conditions, READY) =>
         {
@@ -256,7 +259,7 @@ fn main_condition(
     user: &EtcdUser,
     refusal: Option<&Refusal>,
     etcd: &InEtcd,
-    secret: &InSecret,
+    secret: &SecretOutcome,
 ) -> MainCondition {
     let name = user.etcd_name();
     let secret_name = user.secret_name();
@@ -271,12 +274,13 @@ fn main_condition(
             Reason::Deleting,
             format!("The deletion waits until the user is removed from etcd. {the_cluster} {obstacle}"),
         ),
-        (InEtcd::Unknown(obstacle), Some(refusal), _) if !obstacle.ends_access() => stalled(
+        (InEtcd::Unknown(obstacle), Some(refusal), _) if !obstacle.counts_as_no_access() => stalled(
             refusal.reason(),
             format!("{refusal} What etcd has granted before still holds. {the_cluster} {obstacle}"),
         ),
         (InEtcd::Unknown(obstacle), ..)
-            if obstacle.ends_access() || !matches!(secret, InSecret::Failed(_) | InSecret::Taken) =>
+            if obstacle.counts_as_no_access()
+                || !matches!(secret, SecretOutcome::Failed(_) | SecretOutcome::Taken) =>
         {
             let (reason, type_) = obstacle.reason();
             MainCondition { reason, type_, message: format!("{the_cluster} {obstacle}") }
@@ -289,13 +293,13 @@ fn main_condition(
             ),
         ),
         (_, Some(refusal), _) => stalled(refusal.reason(), refusal.to_string()),
-        (_, _, InSecret::Taken) => stalled(
+        (_, _, SecretOutcome::Taken) => stalled(
             Reason::NameTaken,
             format!(
                 "The Secret {secret_name} belongs to another application. Give the EtcdUser another metadata.name, or delete that Secret."
             ),
         ),
-        (_, _, InSecret::Failed(why)) => {
+        (_, _, SecretOutcome::Failed(why)) => {
             retries(format!("The Secret {secret_name} is not up to date: {why}"))
         }
         (InEtcd::Absent | InEtcd::Unknown(_), ..) => {
@@ -318,13 +322,13 @@ fn main_condition(
                 (true, false) => (Reason::Healthy, format!("The user {name} has its permissions.")),
             };
             let certificate_note = match (secret, user.spec.password) {
-                (InSecret::Written(None), true) => {
+                (SecretOutcome::Written(None), true) => {
                     " The operator has no CA for this cluster: use a certificate of its owner's CA without a common name, or have the owner set spec.tls.caSecretRef."
                 }
-                (InSecret::Written(None), false) => {
+                (SecretOutcome::Written(None), false) => {
                     " The operator has no CA for this cluster: use a certificate of its owner's CA with the user as common name, or have the owner set spec.tls.caSecretRef."
                 }
-                (InSecret::OfFormerCa, _) => {
+                (SecretOutcome::OfFormerCa, _) => {
                     " It keeps the certificate of the former CA until all members accept the new one. Members that no longer trust the former CA refuse it."
                 }
                 _ => "",

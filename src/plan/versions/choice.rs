@@ -54,7 +54,7 @@ impl Release {
             status.cluster_id.is_some() || status.members.iter().any(|member| member.version.is_some())
         };
         // A restore in place keeps its minor version until it has ended, because the cluster may still return to its former data.
-        let restores = !is_same_request && Record::of(status).gives_data_up();
+        let restores = !is_same_request && Record::of(status).discards_data();
         let former = if (restores || status.is_some_and(has_run)) && !is_same_request {
             chosen.and_then(recorded_choice)
         } else {

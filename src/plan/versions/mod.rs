@@ -68,8 +68,9 @@ impl Release {
     /// Whether a member needs a newer patch of its version before its data can be stored in an older format.
     pub(crate) fn needs_patch_for_downgrade(&self, observed: &Observed, name: &str) -> bool {
         self.next.is_some()
-            && self.now.version.can_go_down()
-            && running_versions(observed).any(|(version, _, member)| member == name && !version.can_go_down())
+            && self.now.version.supports_downgrade()
+            && running_versions(observed)
+                .any(|(version, _, member)| member == name && !version.supports_downgrade())
     }
 }
 
@@ -105,8 +106,8 @@ fn versions_of_exited_members(observed: &Observed) -> impl Iterator<Item = (Vers
 }
 
 /// Whether all members that answer run a version whose data can be stored in an older format.
-pub(crate) fn can_go_down(observed: &Observed) -> bool {
-    running_versions(observed).all(|(version, ..)| version.can_go_down())
+pub(crate) fn supports_downgrade(observed: &Observed) -> bool {
+    running_versions(observed).all(|(version, ..)| version.supports_downgrade())
 }
 
 /// What etcd reports about a downgrade.

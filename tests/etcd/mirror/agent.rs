@@ -7,7 +7,7 @@ use etcd_client::Permission;
 use quorate_mirror::agent::config::{Fence, RunState};
 use quorate_mirror::agent::engine_settings::run_request;
 use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
-use quorate_mirror::client::compaction::discarded;
+use quorate_mirror::client::compaction::compacted_revision;
 use quorate_mirror::client::connect::{Access, Connection, UserName, reach};
 use quorate_mirror::config::Config;
 use quorate_mirror::engine::machine::Mode;
@@ -425,7 +425,7 @@ async fn how_much_history_is_gone_is_known_of_every_minor() {
         let access = Access { endpoints: vec![source.endpoints()], ..Access::default() };
         let keyspace = Config::whole().keyspace().unwrap();
         let connection = Connection::default();
-        let gone = async || discarded(&access, (&connection, 0), &keyspace).await.unwrap();
+        let gone = async || compacted_revision(&access, (&connection, 0), &keyspace).await.unwrap();
         assert_eq!(gone().await, 0, "{minor}: nothing was ever written");
         for number in 0..10 {
             source.etcd.put(format!("/k/{number}"), "v").await;
@@ -492,7 +492,7 @@ async fn watches_that_wait_for_the_target_do_not_make_the_source_look_silent() {
         file.config.mappings.push(["a", "b"].map(|site| (site.to_owned(), prefix.to_owned())).into());
     }
     let mut narrow = run_request(&file.config, false).unwrap();
-    narrow.source.user = Some((UserName::Said("mirror".to_owned()), password.path().to_owned()));
+    narrow.source.user = Some((UserName::Literal("mirror".to_owned()), password.path().to_owned()));
     narrow.settings.active = None;
     narrow.settings.limits.queue_bytes = 1 << 16;
     let shared_report = SharedReport::default();

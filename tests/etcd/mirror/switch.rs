@@ -608,7 +608,7 @@ fn writers(etcd: &Etcd, secrets: &TempDir) -> Writers {
     Writers {
         id: MirrorId::new("default").unwrap(),
         site: "a".to_owned(),
-        root: access(Some((UserName::Said("root".to_owned()), password))),
+        root: access(Some((UserName::Literal("root".to_owned()), password))),
         own: access(None),
         roles: vec![WRITERS.to_owned()],
         client_role: None,

@@ -64,9 +64,9 @@ impl Machine {
             grants: 0,
         };
         if self.scan.page.is_none() {
-            self.scan.page = Some(in_memory)
+            self.scan.page = Some(in_memory);
         } else {
-            self.scan.next = Some(in_memory)
+            self.scan.next = Some(in_memory);
         }
     }
 

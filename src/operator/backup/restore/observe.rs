@@ -9,10 +9,10 @@ use quorate_plan::backup::observed::RestoreTestPod;
 use quorate_plan::backup::task::Task;
 use quorate_plan::desired::restore_order::RestoreOrder;
 use quorate_plan::kind::ObjectKind;
-use quorate_plan::mirror::observed::using;
+use quorate_plan::mirror::observed::mirrors_using;
 use quorate_plan::names;
 use quorate_plan::observed::member_pod::MemberPod;
-use quorate_plan::restore::plan::{Observed, PodCount, is_checked, pod_name, store_of};
+use quorate_plan::restore::plan::{Observed, PodCount, is_checked, store_of, test_pod_name};
 
 use crate::backup::references;
 use crate::cluster::restore_order::has_orphaned_order;
@@ -30,7 +30,7 @@ pub(super) async fn observe_restore(
     scope: Option<&str>,
 ) -> Result<Observed, ObserveError> {
     let status = restore.status.clone().unwrap_or_default();
-    let check = read_child::<Pod>(context, &task.namespace, ObjectKind::Pod, pod_name(task)).await?;
+    let check = read_child::<Pod>(context, &task.namespace, ObjectKind::Pod, test_pod_name(task)).await?;
     let check = check.and_then(|(.., found)| RestoreTestPod::of(found, context.now()));
     let mut observed = Observed { check, ..Observed::default() };
     if status.phase.is_some_and(RestorePhase::is_over) {
@@ -56,7 +56,7 @@ pub(super) async fn observe_restore(
         {
             // The mirrors are only reported, so a failed list does not hold up the end.
             let all = mirrors(context, scope).await.unwrap_or_default();
-            observed.mirrors = using(&all, &task.namespace, &task.cluster);
+            observed.mirrors = mirrors_using(&all, &task.namespace, &task.cluster);
         }
         return Ok(observed);
     }

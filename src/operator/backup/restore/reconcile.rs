@@ -13,7 +13,7 @@ use quorate_api::reason::Reason;
 use quorate_api::restore::{RestorePhase, RestoreStatus};
 use quorate_plan::backup::task::HasTask as _;
 use quorate_plan::names;
-use quorate_plan::restore::plan::{Next, next, pod_name};
+use quorate_plan::restore::plan::{Next, next, test_pod_name};
 use quorate_plan::restore::status::{in_phase, with_condition};
 use serde_json::{Value, json};
 
@@ -95,7 +95,7 @@ async fn reconcile_once(
     let observed = observe_restore(context, restore, &task, scope).await?;
     let now = context.now();
     let write_result = match next(restore, &observed, &context.installation, now) {
-        Next::Rest => return Ok(Outcome::Done(Action::AwaitChange)),
+        Next::Idle => return Ok(Outcome::Done(Action::AwaitChange)),
         Next::Report(phase, message) => {
             write_status(context, restore, in_phase(restore, phase, &message, now)).await?;
             return Ok(Outcome::Done(Action::Wait(CLUSTER_POLL_INTERVAL)));
@@ -116,11 +116,11 @@ async fn reconcile_once(
             Ok(())
         }
         Next::Stall(reason, message) => Err(Refused::NeedsUser((reason, message))),
-        Next::Check(pods) => {
+        Next::BeginTest(pods) => {
             begin_restore_test(context, &task, observed.check.as_ref(), pods).await.map(drop)
         }
-        Next::EndCheck(uid) => {
-            match delete_pod_at_once(context, &task.namespace, &pod_name(&task), &uid).await {
+        Next::EndTest(uid) => {
+            match delete_pod_at_once(context, &task.namespace, &test_pod_name(&task), &uid).await {
                 // The refusal is not written to the status, since a final status must stay.
                 Err(error) if !error.is_conflict_or_gone() => Err(Refused::Other(error)),
                 Ok(()) | Err(_) => Ok(()),

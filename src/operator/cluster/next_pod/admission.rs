@@ -5,7 +5,7 @@ use kube::api::{ListParams, PostParams};
 use kube::{Api, ResourceExt};
 use quorate_plan::desired::Desired;
 use quorate_plan::facts::next_pod::quota::Exceeded;
-use quorate_plan::facts::next_pod::{has_present_spec, quota};
+use quorate_plan::facts::next_pod::{has_current_spec, quota};
 use quorate_plan::json;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::guard;
@@ -77,7 +77,7 @@ async fn admit_variant(
     unreadable: &mut Unreadable,
 ) -> Result<PodSpec, Obstacle> {
     let desired = inputs.desired;
-    let is_same_spec = has_present_spec(inputs, &pod.name_any());
+    let is_same_spec = has_current_spec(inputs, &pod.name_any());
     // Only a dry run under the Pod's own name gets the real verdict, but only one under a free name returns the admitted Pod.
     let mut renamed = pod.clone();
     renamed.metadata.name = Some(format!("{}-next", pod.name_any()));

@@ -98,7 +98,7 @@ async fn own_certificates(
     let holder_of = |secret: &Secret| holder(&desired.name, &desired.uid, &secret.metadata);
     let stored = secrets.next().flatten();
     let authority = credentials::authority(stored.as_ref());
-    let mut found = Credentials { authority, kept_ca, looked_at: context.now(), ..Credentials::default() };
+    let mut found = Credentials { authority, kept_ca, read_at: context.now(), ..Credentials::default() };
     if matches!(found.authority, SecretState::Usable(_)) {
         found
             .uids
@@ -143,7 +143,7 @@ async fn own_certificates(
                     &secret,
                     authority,
                     desired.lifetimes.renew_before,
-                    found.looked_at,
+                    found.read_at,
                 );
                 // Without an owner the Secret would outlive the cluster that has adopted it.
                 let is_orphan = record.cluster_id.is_some()
@@ -175,7 +175,7 @@ async fn supplied_certificates(
     let secrets = read_secrets(context, desired, &names).await?;
     let now = context.now();
     let mut found = Credentials {
-        looked_at: now,
+        read_at: now,
         problems: user_certificates::problems(&supplied, &secrets, desired.lifetimes.renew_before, now),
         hints: user_certificates::hints(&supplied, &secrets, now),
         file_warning: user_certificates::file_warning(&supplied, &secrets),
@@ -189,7 +189,7 @@ async fn supplied_certificates(
     }
     // If a Secret is damaged, the kubelets are not asked to update the mounted files at once.
     if can_be_mounted && user_certificates::are_usable(desired, &found.problems, now) {
-        let stored = credentials::brought_version(secrets.iter().take(2).flatten(), found.looked_at);
+        let stored = credentials::user_secrets_content(secrets.iter().take(2).flatten(), found.read_at);
         found.stored.extend(members.iter().map(|member| (member.clone(), stored.clone())));
     }
     found.operator = credentials::operator_identity(secrets.get(2).and_then(Option::as_ref));
@@ -300,7 +300,7 @@ pub(crate) fn refused_by(
     credentials: &Credentials,
     failures: &BTreeMap<String, TlsFailure>,
 ) -> BTreeSet<String> {
-    if !user_certificates::are_usable(desired, &credentials.problems, credentials.looked_at) {
+    if !user_certificates::are_usable(desired, &credentials.problems, credentials.read_at) {
         return BTreeSet::new();
     }
     let refusing = failures.iter().filter(|(_, failure)| **failure == TlsFailure::UnknownCa);

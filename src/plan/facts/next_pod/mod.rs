@@ -11,7 +11,7 @@ pub mod quota;
 
 use quorate_etcd::membership::Call;
 
-use super::replacement::Running;
+use super::replacement::RunningReplacement;
 use super::restart_cause::find_restart_cause;
 use crate::actions::{Plan, Step};
 use crate::observed::Inputs;
@@ -33,7 +33,7 @@ pub fn member_to_check<'a>(Inputs { observed, .. }: Inputs, plan: &'a Plan) -> O
     // `via` is the leader, which gives up the leadership before its restart. A leader that is being replaced, or may leave in a
     // handover, needs no next Pod.
     let stays = observed.record.guests.is_empty()
-        && Running::of(observed).is_none_or(|running| running.name != change.via);
+        && RunningReplacement::of(observed).is_none_or(|running| running.name != change.via);
     let moves_leadership = matches!(change.calls.as_slice(), [Call::MoveLeader(_)]);
     (stays && moves_leadership).then_some(&change.via)
 }
@@ -44,6 +44,6 @@ pub fn awaits_restart(inputs: Inputs, name: &str) -> bool {
 }
 
 /// Whether the member's Pod was made from the current spec. If so, any field that the manifest lacks was added by admission.
-pub fn has_present_spec(Inputs { desired, observed }: Inputs, name: &str) -> bool {
+pub fn has_current_spec(Inputs { desired, observed }: Inputs, name: &str) -> bool {
     observed.pods.get(name).is_some_and(|pod| was_made_from(desired, pod))
 }

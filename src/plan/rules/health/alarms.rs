@@ -59,7 +59,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             Alarm::Corrupt if let Some(until) = repairs_deferred_until => AlarmState::CorruptByHand { until },
             // etcd raises the alarm for no particular member if its own comparison finds no majority (etcdserver/corrupt.go).
             Alarm::Corrupt if member == NO_MEMBER => {
-                AlarmState::CorruptUnnamed { cluster, hashes: observed.holdings() }
+                AlarmState::CorruptUnnamed { cluster, hashes: observed.describe_hashes() }
             }
             Alarm::Corrupt if observed.comparison.hashes.as_ref().map(compare) == Some(Comparison::Equal) => {
                 AlarmState::CorruptButEqual { member, cluster }

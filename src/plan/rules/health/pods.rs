@@ -37,7 +37,7 @@ pub(crate) fn pod_problem<'a>(
         return Some(MemberProblem::GuardRefused { name, report });
     }
     // A full disk is reported also while the container runs again for a moment.
-    if let Some(report) = pod.standing_exit()
+    if let Some(report) = pod.unresolved_exit()
         && pod.ended_recently
         && pod.failure() == Some(Failure::DiskFull)
     {
@@ -47,7 +47,7 @@ pub(crate) fn pod_problem<'a>(
         return Some(MemberProblem::BackupMissing {
             name,
             why,
-            has_former_data: observed.record.gives_data_up(),
+            has_former_data: observed.record.discards_data(),
         });
     }
     if let Some(why) = &pod.unschedulable {
@@ -86,7 +86,7 @@ pub(crate) fn pod_problem<'a>(
     if first_start && pod.last_exit.is_none() && !is_bootstrap_overdue {
         return None; // The member is starting for the first time, so nothing is wrong yet.
     }
-    if let Some(report) = pod.standing_exit()
+    if let Some(report) = pod.unresolved_exit()
         && pod.failure() == Some(Failure::BadFlags)
     {
         return Some(MemberProblem::Exited { name, report, exit: Exit::BadFlags });
@@ -107,7 +107,7 @@ fn silent_member_problem<'a>(
         None if pod.last_exit.is_some() => "its container does not run",
         Some(Ok(_)) | None => return None,
     };
-    Some(match pod.standing_exit() {
+    Some(match pod.unresolved_exit() {
         // In a restart loop the container is running most of the time, and the message must not change each time.
         Some(report) if pod.ended_recently || !pod.running => {
             if pod.failure() == Some(Failure::DiskFull) {

@@ -14,7 +14,7 @@ use crate::facts::{canary, maintenance, restart_cause};
 use crate::observed::Inputs;
 use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
-use crate::versions::can_go_down;
+use crate::versions::supports_downgrade;
 use crate::{names, waits};
 
 /// Maximum number of clusters with a slot that a message names.
@@ -156,7 +156,7 @@ fn pending_downgrade(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
     let Inputs { desired, observed } = inputs;
     let present = desired.version;
     let next = desired.release.next.as_ref()?.version;
-    let first = if can_go_down(observed) {
+    let first = if supports_downgrade(observed) {
         format!(
             "etcd stores their data in the format of {}, for which all members must be healthy",
             next.minor.text()
@@ -164,7 +164,7 @@ fn pending_downgrade(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
     } else {
         format!("all of them take {present}")
     };
-    Some(if present.can_go_down() {
+    Some(if present.supports_downgrade() {
         RollOut::Downgrade { present, next, first }
     } else {
         RollOut::UnsafeDowngrade { present, next }

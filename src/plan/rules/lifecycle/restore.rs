@@ -20,7 +20,7 @@ use crate::facts::bootstrap::new_bootstrap_record;
 use crate::facts::canary::failure;
 use crate::facts::restore::{is_tested_by, ordered_by, test_failure, wanted};
 use crate::manifests::canary::canary_manifest;
-use crate::observed::record::{INCARNATIONS, Record};
+use crate::observed::record::{MAX_BOOTSTRAP_ATTEMPTS, Record};
 use crate::observed::{Inputs, Observed};
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
@@ -91,8 +91,8 @@ impl From<Restoring> for Finding {
 fn begin_again(inputs: Inputs) -> Plan {
     let record = &inputs.observed.record;
     let earlier_restores =
-        record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation) / INCARNATIONS;
-    let bootstrap = new_bootstrap_record(inputs, (earlier_restores + 1) * INCARNATIONS, 1);
+        record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation) / MAX_BOOTSTRAP_ATTEMPTS;
+    let bootstrap = new_bootstrap_record(inputs, (earlier_restores + 1) * MAX_BOOTSTRAP_ATTEMPTS, 1);
     // The backup may need the grown quota, too.
     let grown_quota = record.grown_quota;
     let mut plan = plan_to_store(Record { bootstrap: Some(bootstrap), grown_quota, ..Record::default() });

@@ -32,7 +32,7 @@ use crate::desired::mebibytes;
 use crate::facts::defragmentation::{
     MIN_ROUTINE_INTERVAL, is_requested, must_restart, recorded_defragmentation,
 };
-use crate::facts::maintenance::{is_closed, is_full, nears_quota};
+use crate::facts::maintenance::{is_full, is_window_closed, nears_quota};
 use crate::facts::restart_cause::is_replaced_instead;
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety;
@@ -77,7 +77,7 @@ fn is_due(roster: &Roster, member: &Member) -> bool {
         () if is_full(observed) => (size / 10, INTERVAL_WHILE_FULL),
         () if roster.voters.len() == 1 => return false,
         () if nears_quota(roster.inputs) => (size / 5, INTERVAL_NEAR_QUOTA),
-        () if is_closed(roster.inputs) => return false,
+        () if is_window_closed(roster.inputs) => return false,
         () => (size / 20 * 9, MIN_ROUTINE_INTERVAL),
     };
     let last = observed.record.defragmented.get(&member.name).copied().max(pod.running_since);

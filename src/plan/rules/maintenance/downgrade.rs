@@ -9,7 +9,7 @@ use crate::facts::safety;
 use crate::facts::safety::Disruption;
 use crate::observed::Inputs;
 use crate::steps::change::{ChangeCause, plan_membership_change};
-use crate::versions::{Downgrade, can_go_down, reported_downgrade};
+use crate::versions::{Downgrade, reported_downgrade, supports_downgrade};
 use crate::waits;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
@@ -19,7 +19,9 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let wanted = release.next.as_ref().map(|next| next.version.minor);
     let (call, why) = match (reported_downgrade(observed), wanted) {
         // etcd is asked only after the status names the lower version.
-        (Downgrade::NotRequested, Some(minor)) if release.downgrade == wanted && can_go_down(observed) => {
+        (Downgrade::NotRequested, Some(minor))
+            if release.downgrade == wanted && supports_downgrade(observed) =>
+        {
             (Call::Downgrade(wanted), ChangeCause::Downgrade(minor))
         }
         // A downgrade to the version that new Pods run is not cancelled: etcd ends it when all members run that version.

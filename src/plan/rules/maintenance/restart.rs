@@ -5,7 +5,7 @@
 //! leader comes last, after the leadership has moved to a restarted member. A member that is being replaced, or must leave its node,
 //! is not restarted. The status prints the [`Wait`] that this rule returns.
 
-use quorate_etcd::flags::most_entries_of_a_snapshot;
+use quorate_etcd::flags::max_snapshot_count;
 use quorate_etcd::membership::Call;
 use quorate_etcd::version::Minor;
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ use crate::facts::upgrade_backup::{awaited_backup, delays_upgrade};
 use crate::facts::{canary, safety};
 use crate::manifests::canary::{canary_manifest, with_resources_of_member};
 use crate::observed::Inputs;
-use crate::observed::drift::marks_of_resources;
+use crate::observed::drift::annotations_after_resize;
 use crate::observed::member_pod::MemberPod;
 use crate::steps::change::{ChangeCause, plan_membership_change};
 use crate::versions::can_open;
@@ -210,7 +210,7 @@ fn resize_in_place(roster: &Roster, due: &[Due]) -> Option<Ensure> {
         pod: pod.precondition(name, ""),
         after: pod.unrecorded.is_none().then_some(pod.generation),
         resources: diff_as_patch(&json!(current_resources), &json!(desired.spec.resources)),
-        annotations: marks_of_resources(desired, pod),
+        annotations: annotations_after_resize(desired, pod),
     })
 }
 
@@ -248,8 +248,11 @@ fn entries_before_3_7(roster: &Roster) -> Option<u32> {
     let lowest_index = roster.voters.iter().filter_map(|member| Some(member.answer?.applied_index)).min()?;
     // Until the status has the index at which the roll-out began, there is nothing to count from.
     let Some(start_index) = start_index else { return Some(1) };
-    let wanted_index = start_index + most_entries_of_a_snapshot(&desired.spec.extra_args) + 1;
-    wanted.checked_sub(lowest).filter(|lacking| *lacking > 0).and_then(|lacking| u32::try_from(lacking).ok())
+    let wanted_index = start_index + max_snapshot_count(&desired.spec.extra_args) + 1;
+    wanted_index
+        .checked_sub(lowest_index)
+        .filter(|lacking| *lacking > 0)
+        .and_then(|lacking| u32::try_from(lacking).ok())
 }
 
 /// Whether etcd is known to start with the current spec, from the canary Pod or from a healthy voter.

@@ -4,7 +4,7 @@ use crate::actions::deletion::PodDeletion;
 use crate::actions::{Draft, Ensure, Plan, Step};
 use crate::cluster::Cluster;
 use crate::facts::owned::owns_pod;
-use crate::facts::replacement::{Running, intent_to_record, is_given_up};
+use crate::facts::replacement::{RunningReplacement, awaits_next_incarnation, intent_to_record};
 use crate::facts::roster::Roster;
 use crate::kind::ObjectKind;
 use crate::manifests::volume as volumes;
@@ -15,7 +15,7 @@ use crate::observed::member_volume::VolumeState;
 /// Records the planned change on a volume that is being deleted. The rule `pods` does so for all other volumes.
 fn record_intent_on_deleted_volume(roster: &Roster, plan: &mut Plan) {
     let Inputs { desired, observed } = roster.inputs;
-    let Some(replacement) = Running::of(observed) else { return };
+    let Some(replacement) = RunningReplacement::of(observed) else { return };
     let Some(member) = replacement.member(roster) else { return };
     let Some(volume) = member.volume.filter(|volume| volume.deleting && volume.identity.is_some()) else {
         return;
@@ -35,7 +35,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = roster.inputs;
     record_intent_on_deleted_volume(roster, plan);
     for (name, volume) in &observed.volumes {
-        if !is_given_up(roster, volume) || roster.member(name).is_some() {
+        if !awaits_next_incarnation(roster, volume) || roster.member(name).is_some() {
             continue;
         }
         match observed.pods.get(name) {

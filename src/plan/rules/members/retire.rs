@@ -18,7 +18,7 @@ use crate::cluster::Cluster;
 use crate::desired::duration_or;
 use crate::facts::bootstrap::next_serial_by_volumes;
 use crate::facts::owned::{is_labelled, is_ours, owns_pod};
-use crate::facts::replacement::{Running, is_asked_for, is_given_up};
+use crate::facts::replacement::{RunningReplacement, awaits_next_incarnation, is_for_running_replacement};
 use crate::facts::roster::Roster;
 use crate::facts::scaling::Joiners;
 use crate::kind::ObjectKind;
@@ -39,10 +39,9 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         roster.member(name).is_some()
             || observed.record.members.contains_key(name)
             || joiners.names.contains(name)
-            || observed
-                .volumes
-                .get(name)
-                .is_some_and(|volume| is_given_up(roster, volume) || is_asked_for(observed, volume))
+            || observed.volumes.get(name).is_some_and(|volume| {
+                awaits_next_incarnation(roster, volume) || is_for_running_replacement(observed, volume)
+            })
     };
     let leftover_pods = observed.pods.iter().filter(|(name, _)| !stays(name));
     for (name, pod) in leftover_pods {
@@ -142,7 +141,7 @@ fn delete_after(inputs: Inputs, volume: &Volume, owned: bool) -> Option<Timestam
     let Inputs { desired, observed } = inputs;
     let replaced = volume.identity.is_some_and(|(_, id)| {
         observed.volumes.values().any(|other| other.replaces == Some(id))
-            || Running::of(observed).is_some_and(|replacement| replacement.id == id)
+            || RunningReplacement::of(observed).is_some_and(|replacement| replacement.id == id)
     });
     if is_of_former_cluster(inputs, volume) {
         return if owned { observed.now.checked_add(ROLLBACK_PERIOD).ok() } else { None };

@@ -4,7 +4,7 @@ use crate::actions::finding::Finding;
 use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
-use crate::facts::access::is_closed;
+use crate::facts::access::is_closed_until_auth;
 use crate::observed::Inputs;
 use crate::tls::credentials::{Auth, SecretProblem};
 
@@ -21,13 +21,13 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             "on, but the cluster's clients have no user"
         }
         Some(Auth::Unfinished | Auth::On) if !wanted => "still on",
-        Some(Auth::On) if is_closed(observed) => return plan.report(awaits_users(cluster.inputs)),
+        Some(Auth::On) if is_closed_until_auth(observed) => return plan.report(awaits_users(cluster.inputs)),
         Some(_) | None => return,
     };
     if !desired.tls() {
         return;
     }
-    plan.report(pending_finding(wanted, state, is_closed(observed)));
+    plan.report(pending_finding(wanted, state, is_closed_until_auth(observed)));
     // Only a certificate that is not root's would lock the operator out. No other problem delays turning auth on.
     let is_of_operator_secret =
         |problem: &SecretProblem| desired.secrets().is_some_and(|own| own.operator == problem.secret);
@@ -41,13 +41,13 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     }
 }
 
-fn pending_finding(wanted: bool, state: &str, is_closed: bool) -> Finding {
+fn pending_finding(wanted: bool, state: &str, is_closed_until_auth: bool) -> Finding {
     let when = if wanted {
         "on as soon as the cluster has quorum and the operator's certificate can be used"
     } else {
         "off as soon as the cluster has quorum"
     };
-    let closed = if is_closed { " Until then no member is in the Service." } else { "" };
+    let closed = if is_closed_until_auth { " Until then no member is in the Service." } else { "" };
     Finding::waiting(
         ClusterReason::AuthPending,
         format!("spec.auth.enabled is {wanted}, but etcd's auth is {state}. It is turned {when}.{closed}"),

@@ -22,7 +22,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Ok(mut ledger) = Ledger::of(stored) else {
         return plan.report(damaged_ledger_finding(&names::revocations_config_map(&desired.name)));
     };
-    ledger.end_mirrors(desired.mirror_consent.as_ref(), observed.now);
+    ledger.revoke_mirrors(desired.mirror_consent.as_ref(), observed.now);
     let version = listed_version(stored);
     if version != ledger.version().as_deref() {
         plan.ensure.push(Ensure::Revocations(ledger));

@@ -6,7 +6,7 @@ use quorate_api::repair::Repair;
 use quorate_api::replacement::Phase;
 
 use crate::actions::reason::ClusterReason;
-use crate::facts::replacement::Running;
+use crate::facts::replacement::RunningReplacement;
 use crate::observed::Observed;
 use crate::observed::member_volume::Intent;
 use crate::status::summary::{
@@ -109,7 +109,7 @@ pub(super) fn with_warning(summary: &Summary, statement: Statement) -> Statement
 /// Why the members are not all healthy although all of them answer: a replacement runs or waits, or a member's data are in doubt.
 /// A member with wrong data answers until it is removed.
 pub(crate) fn in_progress(observed: &Observed) -> Option<(Reason, String)> {
-    if let Some(Running { object, name, .. }) = Running::of(observed) {
+    if let Some(RunningReplacement { object, name, .. }) = RunningReplacement::of(observed) {
         let message = format!("EtcdMemberReplacement {} for {name} is running.", object.name);
         return Some((Reason::Replacing, message));
     }

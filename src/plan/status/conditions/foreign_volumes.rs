@@ -8,7 +8,7 @@ use crate::facts::existing_volumes::ask_about_volumes;
 use crate::facts::owned::is_labelled;
 use crate::observed::Inputs;
 use crate::observed::member_volume::Volume;
-use crate::observed::record::INCARNATIONS;
+use crate::observed::record::MAX_BOOTSTRAP_ATTEMPTS;
 use crate::status::summary::statement_of;
 
 pub(crate) fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
@@ -62,7 +62,7 @@ pub(crate) fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
 pub(crate) fn undecided_volumes_condition(inputs: Inputs, from: Option<&RestoredFrom>) -> Option<Statement> {
     let Inputs { desired, observed } = inputs;
     let bootstrap = observed.record.bootstrap.as_ref()?;
-    let is_restored = bootstrap.incarnation >= INCARNATIONS
+    let is_restored = bootstrap.incarnation >= MAX_BOOTSTRAP_ATTEMPTS
         || from.map_or(desired.spec.start_from.is_some(), |from| from.file.is_some());
     let are_kept = bootstrap.beside.iter().any(|name| observed.volumes.contains_key(name));
     (are_kept && !is_restored && !desired.ignores_existing_volumes).then(|| foreign_volumes(inputs))?.map(

@@ -9,7 +9,7 @@ use quorate_report::counted;
 
 use crate::actions::finding::Finding;
 use crate::actions::reason::{ClusterReason, PENDING_POD};
-use crate::facts::access::is_closed;
+use crate::facts::access::is_closed_until_auth;
 use crate::facts::loaded_files::describe_tls_failures;
 use crate::observed::Inputs;
 use crate::status::summary::{HandoverQuorum, Summary, condition_from_finding, statement_of};
@@ -69,7 +69,7 @@ pub(super) fn ready_condition(before: &EtcdClusterStatus, summary: &Summary, now
     let healthy = summary.healthy.len();
     let voters = summary.voters;
     if let Some(pending) = summary.first_of(&[ClusterReason::AuthPending])
-        && is_closed(summary.inputs.observed)
+        && is_closed_until_auth(summary.inputs.observed)
     {
         return condition_from_finding(READY, false, pending);
     }

@@ -21,7 +21,7 @@ use crate::names;
 use crate::observed::Inputs;
 use crate::observed::guard_report::GuardReport;
 use crate::observed::member_volume::{Volume, VolumeState};
-use crate::observed::record::{INCARNATIONS, Record};
+use crate::observed::record::{MAX_BOOTSTRAP_ATTEMPTS, Record};
 use crate::steps::objects::taken_names;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
@@ -62,7 +62,7 @@ fn cancelled_restore(inputs: Inputs) -> Option<Plan> {
     // The Pod of a failed restore is deleted first, because it keeps its volume, which would be taken for a former member's.
     let resume_former_data =
         || failed::rule(inputs).or_else(|| adopt_existing_volumes(inputs)).unwrap_or_else(gone);
-    (observed.record.gives_data_up() && is_cancelled).then(resume_former_data)
+    (observed.record.discards_data() && is_cancelled).then(resume_former_data)
 }
 
 /// Plans the bootstrap. The members' numbers are above all that were ever used, so that no volume, DNS name or
@@ -119,7 +119,7 @@ fn adopt_existing_volumes(inputs: Inputs) -> Option<Plan> {
     let incarnation = record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation);
     let token = bootstrap_token(desired, incarnation);
     let adopted = Some(uid).filter(|uid| **uid != desired.uid).or(desired.adopt.as_ref()).cloned();
-    let awaits_auth = access::is_closed(observed);
+    let awaits_auth = access::is_closed_until_auth(observed);
     let bootstrap = BootstrapStatus { incarnation, serials, token, beside: Vec::new(), adopted, awaits_auth };
     let grown_quota = record.grown_quota;
     Some(plan_to_store(Record {
@@ -157,7 +157,7 @@ fn repeated_bootstrap(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<Pla
     let why = fatal_failure
         .or_else(deleted_volume)
         .or_else(|| (clusters.len() > 1).then_some(BootstrapFailure::ClusterIdsDiffer))?;
-    if (bootstrap.incarnation + 1) % INCARNATIONS == 0 {
+    if (bootstrap.incarnation + 1) % MAX_BOOTSTRAP_ATTEMPTS == 0 {
         return Some(stalled_plan(BootstrapReport::FailedTooOften(why)));
     }
     let replicas = i32::try_from(bootstrap.serials.len()).unwrap_or_default();
@@ -197,7 +197,7 @@ enum BootstrapReport<'a> {
     MixedVolumes { volumes: Vec<&'a str>, uid: &'a str },
     #[error("The bootstrap has failed ({why}). It is repeated with new members. No data are lost, because no client was served yet.", why = .0)]
     Repeated(BootstrapFailure<'a>),
-    #[error("The bootstrap has failed {INCARNATIONS} times. The last cause: {why}. It is not repeated. Remove the cause, then delete the EtcdCluster, with spec.deletionProtection false, and recreate it.", why = .0)]
+    #[error("The bootstrap has failed {MAX_BOOTSTRAP_ATTEMPTS} times. The last cause: {why}. It is not repeated. Remove the cause, then delete the EtcdCluster, with spec.deletionProtection false, and recreate it.", why = .0)]
     FailedTooOften(BootstrapFailure<'a>),
 }
 

@@ -134,7 +134,7 @@ impl<'a> Instance<'a> {
 
     /// Whether the member stays out of the Service until auth is on, for a defragmentation, or because it is ill.
     fn stays_out_of_service(&self) -> bool {
-        access::is_closed(self.inputs.observed)
+        access::is_closed_until_auth(self.inputs.observed)
             || defragmentation::is_withdrawn(self.inputs, self.name)
             || illness::avoided_member(self.inputs) == Some(self.name)
     }

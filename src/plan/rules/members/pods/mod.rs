@@ -19,7 +19,7 @@ use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Ensure, Plan, Step};
 use crate::cluster::Cluster;
 use crate::facts::owned::{is_labelled, is_ours, owns_pod};
-use crate::facts::replacement::Running;
+use crate::facts::replacement::RunningReplacement;
 use crate::facts::roster::Roster;
 use crate::facts::scaling::{Joiners, learners_at_once, next_leaving_voters, waits_for_its_turn};
 use crate::facts::{access, rebalance, replacement, safety};
@@ -187,7 +187,7 @@ fn pod_manifest(member: &Instance, volume: &Volume) -> Option<Value> {
         checked: observed.record.dispute.is_none() && !matches!(volume.intent, Some(Intent::Compare(_))),
         node_selector: &volume.node_selector,
         avoids: &rebalance::places_to_avoid(member.inputs, volume),
-        replaces: Running::waiting_for(observed, volume).map(|running| running.name),
+        replaces: RunningReplacement::waiting_for(observed, volume).map(|running| running.name),
         database_bytes: if volume.incarnation > 0 { member.database_bytes() } else { None },
         votes: !member.joins,
         serves: member.serves_from_start(volume) && !member.has_quorum_alone(),
@@ -279,7 +279,7 @@ fn has_wrong_class(inputs: Inputs, volume: &Volume) -> bool {
     // A user has named another class for this member.
     let has_own_class = match volume.asked.as_deref() {
         Some(asked) => asked == names::OWN,
-        None => replacement::is_asked_for(observed, volume),
+        None => replacement::is_for_running_replacement(observed, volume),
     };
     own && !volume.bound
         && volume.is_known_to_be_ours()

@@ -126,7 +126,7 @@ fn find_obstacle<'a>(roster: &Roster<'a>, diagnosis: &Diagnosis) -> Option<Obsta
         return Some(Obstacle::Manual { command });
     }
     let joins_first = diagnosis.cause.strategy() == ReplacementStrategy::AddFirst;
-    if joins_first && safety::check_disruption(roster, Disruption::Choice).is_err() {
+    if joins_first && safety::check_disruption(roster, Disruption::AnyHealthyVoterLeaves).is_err() {
         let is_edit = member.volume.is_some_and(|volume| volume.is_outdated(desired));
         return Some(Obstacle::NotAllHealthy { voters, is_edit });
     }
@@ -226,8 +226,8 @@ fn replacement_manifest(inputs: Inputs, diagnosis: &Diagnosis) -> serde_json::Va
     labels.insert(names::MEMBER.to_owned(), name.as_str().into());
     let mut annotations = BTreeMap::from([
         (names::WHY, diagnosis.why.to_string()),
-        (names::COUNTED, (diagnosis.cause == ReplacementCause::Down).to_string()),
-        (names::APART, (diagnosis.cause == ReplacementCause::SharesPlace).to_string()),
+        (names::WAS_ONLY_DOWN, (diagnosis.cause == ReplacementCause::Down).to_string()),
+        (names::SHARES_PLACE, (diagnosis.cause == ReplacementCause::SharesPlace).to_string()),
     ]);
     if let Some(cause) = diagnosis.failure() {
         annotations.insert(names::CAUSE, cause.to_string());

@@ -25,7 +25,7 @@ use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Plan, StatusUpdate};
 use crate::cluster::Cluster;
 use crate::facts::diagnosis::{counts_toward_hourly_limit, is_urgent};
-use crate::facts::replacement::{How, Running, find_named_member, must_wait_for_other_bad_data};
+use crate::facts::replacement::{How, RunningReplacement, find_named_member, must_wait_for_other_bad_data};
 use crate::facts::roster::Roster;
 use crate::mode::Work;
 use crate::observed::replacement::Replacement;
@@ -80,7 +80,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     }
     delete_old_repairs(observed, plan);
     if cluster.permits(Work::Health)
-        && let Some(Running { name, object, .. }) = Running::of(observed)
+        && let Some(RunningReplacement { name, object, .. }) = RunningReplacement::of(observed)
     {
         let progress = object.status.message.as_deref().unwrap_or_default();
         let message = format!("EtcdMemberReplacement {} for {name}: {progress}", object.name);
@@ -109,7 +109,7 @@ fn delete_old_repairs(observed: &Observed, plan: &mut Plan) {
 /// member would have to join first. It does not yield to a repair whose work it does itself, nor if it is urgent itself.
 fn waits_again(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement) -> bool {
     let Inputs { desired, observed } = inputs;
-    let (Some(roster), Some(running)) = (roster, Running::of(observed)) else { return false };
+    let (Some(roster), Some(running)) = (roster, RunningReplacement::of(observed)) else { return false };
     let takes_precedence = |other: &Replacement| {
         let does_its_work = match running.how {
             How::NewVolume => true,

@@ -7,7 +7,7 @@ use quorate_api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
 use super::assessment::{Assessment, has_usable_volume};
 use super::messages::{Outcome, Progress, Timeout};
 use crate::desired::duration_or;
-use crate::facts::replacement::{How, Running};
+use crate::facts::replacement::{How, RunningReplacement};
 use crate::facts::roster::Roster;
 use crate::facts::safety;
 use crate::facts::safety::{Disruption, DisruptionBlocker};
@@ -26,7 +26,7 @@ pub(crate) fn assess_running(
 ) -> Assessment {
     let observed = inputs.observed;
     let step = replacement.status.step.clone().unwrap_or_default();
-    let (Some(roster), Some(running)) = (roster, Running::of(observed)) else {
+    let (Some(roster), Some(running)) = (roster, RunningReplacement::of(observed)) else {
         let until = deferred.unwrap_or("the cluster has quorum");
         return Assessment::new(Phase::Running, known_step(&step), Progress::Interrupted(until));
     };
@@ -63,7 +63,7 @@ const STEPS: [&str; 6] = ["Preflight", "Stop", "RemoveOld", "AddLearner", "Catch
 
 /// If the member was to leave last, but is down or has bad data now, it may have to leave first. Returns which volume the new member
 /// gets then; `None` if the order stays.
-fn failed_meanwhile(roster: &Roster, replacement: &Running) -> Option<ReplacementVolume> {
+fn failed_meanwhile(roster: &Roster, replacement: &RunningReplacement) -> Option<ReplacementVolume> {
     let old = replacement
         .member(roster)
         .filter(|old| replacement.how == How::AddFirst && (old.is_down() || old.discarded))?;
@@ -80,7 +80,7 @@ fn known_step(name: &str) -> &'static str {
     STEPS.into_iter().find(|step| *step == name).unwrap_or("Preflight")
 }
 
-pub(crate) fn new_member(roster: &Roster, replacement: &Running) -> Option<String> {
+pub(crate) fn new_member(roster: &Roster, replacement: &RunningReplacement) -> Option<String> {
     let observed = roster.inputs.observed;
     if replacement.how == How::SameVolume {
         return roster
@@ -96,13 +96,13 @@ pub(crate) fn new_member(roster: &Roster, replacement: &Running) -> Option<Strin
 }
 
 /// Whether the new member already votes. If the volume is used again, it has the name of the old one.
-pub(crate) fn new_member_votes(roster: &Roster, replacement: &Running, new: Option<&str>) -> bool {
+pub(crate) fn new_member_votes(roster: &Roster, replacement: &RunningReplacement, new: Option<&str>) -> bool {
     new.is_some_and(|new| {
         roster.voters.iter().any(|member| member.name == new && member.id != replacement.id)
     })
 }
 
-fn assess_current_phase(roster: &Roster, replacement: &Running, new: Option<&str>) -> Assessment {
+fn assess_current_phase(roster: &Roster, replacement: &RunningReplacement, new: Option<&str>) -> Assessment {
     let Inputs { desired, observed } = roster.inputs;
     let old = replacement.member(roster);
     let votes = new_member_votes(roster, replacement, new);
@@ -190,7 +190,7 @@ fn is_overdue(observed: &Observed, replacement: &Replacement) -> bool {
 
 /// After the time limit the replacement is undone if the old member is still listed. Otherwise one on the same volume continues with
 /// a new volume, and any other fails.
-fn handle_timeout(roster: &Roster, replacement: &Running, assessment: &mut Assessment) {
+fn handle_timeout(roster: &Roster, replacement: &RunningReplacement, assessment: &mut Assessment) {
     let timeout = if replacement.member(roster).is_some() {
         assessment.phase = Phase::Failed;
         Timeout::Undone(replacement.name)

@@ -138,7 +138,7 @@ pub(crate) fn refresh_in_pods(cluster: &Cluster, plan: &mut Draft) {
 pub(super) fn secret_problem<'a>(observed: &Observed, problem: &'a SecretProblem) -> TlsProblem<'a> {
     match problem.ends {
         None => TlsProblem::Unusable(problem),
-        Some(end) if end <= observed.credentials.looked_at => TlsProblem::Expired(problem),
+        Some(end) if end <= observed.credentials.read_at => TlsProblem::Expired(problem),
         Some(_) => TlsProblem::Expiring(problem),
     }
 }
