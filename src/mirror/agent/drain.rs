@@ -53,7 +53,7 @@ impl Agent {
             loop {
                 let Some((verdict, changes)) = compare_changes_since(request, writers, equal).await? else {
                     if writers.is_none() {
-                        // The user has stopped the writers already, so a long comparison keeps nobody waiting.
+                        // The user has stopped the writers already, so a long comparison delays no client.
                         return Ok(equal);
                     }
                     tokio::time::sleep(COMPARISON_RETRY_PAUSE).await;

@@ -48,7 +48,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 }
 
 /// The plan if a user has removed the backup from the spec before a member has started from it. The cluster continues with its former
-/// data, because nobody has asked for an empty cluster. Any Pod of a new member counts as a start: its kubelet may restore the backup
+/// data, because no user has asked for an empty cluster. Any Pod of a new member counts as a start: its kubelet may restore the backup
 /// without the operator.
 fn cancelled_restore(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;

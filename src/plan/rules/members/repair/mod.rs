@@ -13,7 +13,7 @@
 //! - With `spec.repair.slowMembers: Replace`, a member that stays slow is replaced in the same way, as far as `maxPerHour` allows.
 //! - If two members have bad data at once, none is replaced: they have a common cause, which only a user can find. A member
 //!   that has copied wrong data from another is not a second case.
-//! - Nobody is replaced while the comparison of data is tied (`facts/witnesses`).
+//! - No member is replaced while the comparison of data is tied (`facts/witnesses`).
 //! - The other healthy voters must have quorum.
 //! - No repair is created while one of the same member, or an urgent one, is unfinished. The rule `replacement_status` runs
 //!   one EtcdMemberReplacement at a time.
