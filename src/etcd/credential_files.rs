@@ -7,7 +7,7 @@ pub enum InvalidCredentialFile {
     #[error("it is not a text file")]
     NoText,
     #[error(
-        "it is binary, not PEM; convert a certificate with `openssl x509 -inform der`, a key with `openssl pkey -inform der`, and a bundle with `openssl pkcs12`"
+        "it is binary (DER), not PEM; convert a certificate with `openssl x509 -inform der`, a key with `openssl pkey -inform der`, and a bundle with `openssl pkcs12`"
     )]
     Binary,
     #[error("it has no certificate in PEM, which begins with -----BEGIN CERTIFICATE-----")]
