@@ -344,3 +344,15 @@ async fn output_for_scripts() {
     })
     .await;
 }
+
+#[cfg(test)]
+mod library {
+    include!("../fixtures/library-example.rs");
+
+    #[test]
+    fn the_example_lists_clusters() {
+        let on_the_page = super::block("docs/reference/library.md", "use kube");
+        assert_eq!(on_the_page, include_str!("../fixtures/library-example.rs").trim_end());
+        main().unwrap();
+    }
+}
