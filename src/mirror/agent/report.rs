@@ -496,6 +496,7 @@ fn waiting_plan(stop: &Stop) -> Option<WaitingPlan> {
             adds: counts.missing,
             overwrites: counts.differing,
             deletes: counts.extra,
+            keys: Vec::new(),
         }),
         Stop::Done
         | Stop::Counted { .. }
@@ -619,7 +620,13 @@ mod tests {
         };
         let report = Report { stopped: Some(stop), ..Report::default() };
         let status = status(&config(), &report, &AgentFacts::default(), Instant::now());
-        let plan = WaitingPlan { hash: "0123456789ab".to_owned(), adds: 2, overwrites: 3, deletes: 4 };
+        let plan = WaitingPlan {
+            hash: "0123456789ab".to_owned(),
+            adds: 2,
+            overwrites: 3,
+            deletes: 4,
+            keys: Vec::new(),
+        };
         assert_eq!(status.plan, Some(plan));
         let problem = status.problem.unwrap();
         assert_eq!(problem.reason, ProblemReason::SourceChanged);

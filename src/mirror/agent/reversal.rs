@@ -134,7 +134,7 @@ impl Agent {
     pub(super) fn check_approval(&self, config: &AgentConfig, lost: &Lost, counts: Counts) -> bool {
         let is_approved = config.requests.resync.as_ref() == Some(&lost.hash);
         let Counts { missing: adds, differing: overwrites, extra: deletes, .. } = counts;
-        let plan = WaitingPlan { hash: lost.hash.clone(), adds, overwrites, deletes };
+        let plan = WaitingPlan { hash: lost.hash.clone(), adds, overwrites, deletes, keys: Vec::new() };
         self.state().known.plan = if is_approved { None } else { Some(plan) };
         is_approved
     }

@@ -44,6 +44,9 @@ pub struct AgentStatus {
     /// Age in seconds of the newest source state that the target is known to have; it grows during an outage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_seconds: Option<f64>,
+    /// Whether `lag_seconds` is only a lower bound, because the target has not caught up since the agent started.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lag_is_unknown: bool,
     /// Fraction of the source's history that is left between the checkpoint and the compacted revision: 1 is all of it,
     /// at 0 a resync is needed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -96,6 +99,9 @@ pub struct AgentStatus {
     /// Number of the active site's keys that each `ignore` pattern matches.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ignored: BTreeMap<String, u64>,
+    /// Copies in the target that an `ignore` pattern has excluded since they were made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leftovers: Option<Leftovers>,
     /// Why the newest content of the file cannot be read. The agent continues with the last valid one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file_error: Option<String>,
@@ -336,6 +342,18 @@ pub struct WaitingPlan {
     pub overwrites: u64,
     /// Keys that only the target has.
     pub deletes: u64,
+    /// Names of the first keys in the target. Those that lose a value come first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<String>,
+}
+
+/// Copies that the mirror no longer updates.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leftovers {
+    /// Number of copies at the last scan.
+    pub keys: u64,
+    /// A resync that is requested with this hash deletes the copies.
+    pub hash: String,
 }
 
 /// Result of a comparison of both sides, each at one revision.
