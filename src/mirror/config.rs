@@ -1,6 +1,6 @@
 //! The mirror's settings: which keys, what happens to leases, what a first sync may do, how large a batch is.
 //!
-//! [`Config`] maps the keys, and is stored as text in the checkpoint. A mirror that starts with another configuration
+//! [`Config`] maps the keys, and is named in the checkpoint. A mirror that starts with another configuration
 //! scans source and target again.
 
 use quorate_report::mirror::leases::HoldingLeases;
@@ -96,6 +96,13 @@ impl Config {
     /// Checks mappings and compiles patterns.
     pub fn keyspace(&self) -> Result<Keyspace, InvalidKeyspace> {
         Keyspace::new(&self.mappings, &self.ignore, self.ignore_at)
+    }
+
+    /// Whether this configuration certainly mirrors every key that `other` mirrors, and under the same name.
+    pub(crate) fn includes(&self, other: &Self) -> bool {
+        let ignores_no_more = self.ignore.iter().all(|pattern| other.ignore.contains(pattern))
+            && (self.ignore.is_empty() || self.ignore_at == other.ignore_at);
+        ignores_no_more && other.mappings.iter().all(|mapping| self.mappings.contains(mapping))
     }
 
     /// Prefixes that the mirror writes in the target.

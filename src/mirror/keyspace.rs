@@ -7,12 +7,16 @@
 //! **Invariant:** (I7) a key that is [`Fate::Mirrored`] lies inside a mapping, matches no ignore pattern, is not empty,
 //! and is not a mirror's own key on either side.
 
+use std::sync::{Mutex, PoisonError};
+
 use quorate_report::mirror::config::likely_mistake;
 use regex::bytes::{RegexSet, RegexSetBuilder};
 use serde::{Deserialize, Serialize};
 
 /// The mirrors' own keys on both sides; never copied or deleted by a scan.
 pub const OWN_KEYS: &[u8] = b"/__quorate/mirror/";
+/// The values that approved scans have discarded. They are the last of the mirrors' own keys, and can be many.
+pub const SAVED_KEYS: &[u8] = b"/__quorate/mirror/~saved/";
 
 /// Limit of patterns per mirror: far more than users write by hand, and few enough to match every key against.
 const MAX_PATTERNS: usize = 256;
@@ -20,6 +24,8 @@ const MAX_PATTERNS: usize = 256;
 const MAX_PATTERN_BYTES: usize = 4096;
 /// Limit of all compiled patterns together, so that `(a{1000}){1000}` is refused instead of compiled.
 const MAX_COMPILED_BYTES: usize = 4 << 20;
+/// Limit of the sets of patterns that stay compiled.
+const MAX_CACHED_SETS: usize = 4;
 
 /// One side of a mirror.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,7 +127,7 @@ impl Keyspace {
         }
         check_disjoint("source", mappings.iter().map(|mapping| &mapping.source))?;
         check_disjoint("target", mappings.iter().map(|mapping| &mapping.target))?;
-        Ok(Self { mappings, patterns: compile_patterns(patterns)?, ignore_at })
+        Ok(Self { mappings, patterns: compile_once(patterns)?, ignore_at })
     }
 
     /// What the mirror does with a source key.
@@ -220,6 +226,11 @@ impl Mapping {
 }
 
 impl Span {
+    /// The mirrors' own keys, without the saved values.
+    pub fn of_records() -> Self {
+        Self { start: OWN_KEYS.to_vec(), end: Some(SAVED_KEYS.to_vec()) }
+    }
+
     /// All keys that begin with `prefix`.
     pub fn of_prefix(prefix: &[u8]) -> Self {
         // Keys in etcd are never empty.
@@ -282,6 +293,20 @@ fn check_disjoint<'a>(
     }
 }
 
+/// Compiles patterns, unless they are among the last ones compiled. An agent needs its keyspace in every step, also while writers
+/// wait.
+fn compile_once(patterns: &[String]) -> Result<RegexSet, InvalidKeyspace> {
+    static NEWEST: Mutex<Vec<(Vec<String>, RegexSet)>> = Mutex::new(Vec::new());
+    let mut newest = NEWEST.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, compiled)) = newest.iter().find(|(known, _)| known == patterns) {
+        return Ok(compiled.clone());
+    }
+    let compiled = compile_patterns(patterns)?;
+    newest.truncate(MAX_CACHED_SETS - 1);
+    newest.insert(0, (patterns.to_vec(), compiled.clone()));
+    Ok(compiled)
+}
+
 /// Patterns match bytes, not characters: a key need not be UTF-8, and `.` matches any byte.
 fn compile_patterns(patterns: &[String]) -> Result<RegexSet, InvalidKeyspace> {
     if patterns.len() > MAX_PATTERNS {
@@ -309,7 +334,16 @@ fn compile_patterns(patterns: &[String]) -> Result<RegexSet, InvalidKeyspace> {
         compile(std::slice::from_ref(pattern)).map_err(|error| invalid_pattern(pattern, &error))?;
     }
     let anchored: Vec<String> = patterns.iter().map(|pattern| format!(r"\A(?:{pattern})\z")).collect();
-    compile(&anchored).map_err(|error| invalid_pattern(&patterns.join(" | "), &error))
+    compile(&anchored).map_err(|error| {
+        if !matches!(error, regex::Error::CompiledTooBig(_)) {
+            return invalid_pattern(&patterns.join(" | "), &error);
+        }
+        InvalidKeyspace::TooLarge(format!(
+            "the ignore patterns together need more than {} MiB when compiled; replace counted repetitions such as {{1,20}} \
+             by +, and (?u:\\w) by [^/]",
+            MAX_COMPILED_BYTES >> 20
+        ))
+    })
 }
 
 fn invalid_pattern(pattern: &str, error: &regex::Error) -> InvalidKeyspace {

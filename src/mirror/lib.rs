@@ -20,8 +20,8 @@
 //! - **Invariant (I5), forward:** the revision decreases only when a new scan begins.
 //! - **Invariant (I6), applied once:** a transaction whose answer was lost is repeated unchanged, or withdrawn before
 //!   any other is sent.
-//! - **Invariant (I7), only its own keys:** the mirror writes and deletes only mirrored keys and its own keys. It never
-//!   touches an ignored key. To change a key that was in the target when the first sync read its page, it needs permission.
+//! - **Invariant (I7), only its own keys:** the mirror writes and deletes only mirrored keys and its own keys. It touches
+//!   an ignored key only to delete a copy of its own, after an approval. To discard another client's value, a scan needs permission.
 //!
 //! If the source was restored, or is a different cluster, nothing is copied without approval: the target may hold the
 //! only copy of the data.
@@ -29,6 +29,7 @@
 pub mod agent;
 pub mod client;
 pub mod config;
+pub mod discarded;
 pub mod engine;
 pub mod keyspace;
 pub mod metrics;

@@ -91,8 +91,8 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
         return Ok(0);
     }
     for _ in 0..MAX_ATTEMPTS {
-        let OwnKeys { owner, checkpoint: stored, .. } =
-            with_deadline(read_own(&client, id)).await.map_err(failed)?;
+        let own = with_deadline(read_own(&client, id)).await.map_err(failed)?;
+        let OwnKeys { owner, checkpoint: stored, .. } = &own;
         let checkpoint = stored.as_ref().map(|stored| Checkpoint::parse(&stored.value)).transpose();
         let checkpoint = checkpoint.map_err(|problem| {
             retry_error(format!(
@@ -100,7 +100,8 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
                 shown(&id.key("checkpoint"))
             ))
         })?;
-        let keyspace = checkpoint.as_ref().and_then(|checkpoint| checkpoint.config.keyspace().ok());
+        let keyspace =
+            checkpoint.as_ref().and_then(|checkpoint| own.config_of(checkpoint).ok()?.keyspace().ok());
         let spans = keyspace.map(|keyspace| keyspace.spans(Side::Target)).unwrap_or_default();
         let mut expected_owner = owner.as_ref().map(|owner| owner.value.clone());
         // No mirror continues from the checkpoint of a promoted target.
@@ -133,8 +134,8 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
     Err(retry_error("an agent of the mirror still writes, so stop it".to_owned()))
 }
 
-/// The checkpoint at the beginning of a scan that owns no key. Clients may write here from now on, so the next agent only adds
-/// what is missing, and stops at any other difference as a first sync does.
+/// The checkpoint at the beginning of a scan that owns no key. Clients may write here from now on, so the next agent compares
+/// all keys before it writes, as a first sync does.
 fn with_new_scan(checkpoint: Checkpoint) -> Checkpoint {
     let counter = checkpoint.counter + 1;
     let position = match checkpoint.position {
@@ -142,7 +143,7 @@ fn with_new_scan(checkpoint: Checkpoint) -> Checkpoint {
         Position::Stream { .. } | Position::Resync(_) => Position::Resync(Scan::new(counter)),
     };
     // Without `checked_through` the next agent does not report the expiry as another client's writes.
-    Checkpoint { counter, position, checked_through: 0, ..checkpoint }
+    Checkpoint { counter, position, last_change: None, checked_through: 0, ..checkpoint }
 }
 
 /// A mirror's keys on its holding leases.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
+use quorate_report::mirror::status::WaitingPlan;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::MissedTickBehavior;
@@ -14,15 +15,20 @@ use crate::client::compaction::{Heads, compacted_revision, read_heads};
 use crate::client::connect::{Access, Connection};
 use crate::client::denial::Denial;
 use crate::client::error::{ErrorKind, RequestError};
+use crate::client::identity::prove_distinct;
 use crate::client::leases::Lessor;
 use crate::client::quirks::version_warnings;
 use crate::client::source::Source;
 use crate::client::strays::remove_stray_endpoints;
 use crate::client::target::Target;
 use crate::client::wire::Reply;
+use crate::config::Config;
 use crate::engine::lag::Lag;
-use crate::engine::machine::{Command, Event, GapCheck, Machine, Mode, Phase, Refusal, RunSettings, View};
+use crate::engine::machine::{
+    Command, Event, GapCheck, MAX_NAMED_KEYS, Machine, Mode, Phase, Refusal, RunSettings, View,
+};
 use crate::engine::pace::{Pace, Pacer};
+use crate::engine::plan::describe;
 use crate::keyspace::{InvalidKeyspace, Keyspace, Side};
 use crate::stop::Stop;
 use crate::text::shown;
@@ -82,6 +88,10 @@ pub struct Report {
     pub lag: Option<Duration>,
     /// The lag in seconds, or how long it has been unknown.
     pub lag_seconds: f64,
+    /// When the source had the newest state that the target was ever seen to have. It outlasts the engine.
+    pub copied_at: Option<Instant>,
+    /// The plan for the keys that an edit adds, while the former keys are copied.
+    pub refused_edit: Option<WaitingPlan>,
     /// Why the source does not answer.
     pub source_problem: Option<Trouble>,
     /// Why the target does not answer.
@@ -100,6 +110,11 @@ impl Report {
     /// A problem with one of the sides, the source first.
     pub fn trouble(&self) -> Option<&Trouble> {
         self.source_problem.as_ref().or(self.target_problem.as_ref()).or(self.target_refusal.as_ref())
+    }
+
+    /// The plan that waits while the mirror copies.
+    pub fn waiting_plan(&self) -> Option<&WaitingPlan> {
+        self.refused_edit.as_ref().or_else(|| self.view.as_ref()?.disputed.as_ref())
     }
 
     /// Fraction of the source's history that is left between the checkpoint and the compacted revision: 1 is all of it,
@@ -209,35 +224,49 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
             }
         };
         let request = RunRequest { source, target, ..request.clone() };
-        settings.epoch = format!("{:032x}", rand::random::<u128>());
-        let session = Session::new(settings.clone(), &keyspace, &request, &shared_report, begun);
         let (stop, saw_checkpoint) = tokio::select! {
-            ended = session.run_to_stop() => ended,
+            ended = run_session(&mut settings, &keyspace, &request, &shared_report, begun) => ended,
             never = poll_compaction(&request.source, &keyspace, &shared_report) => match never {},
         };
         // An endpoint may lead to another cluster by now. Its answers are no reason to stop.
         let is_as_before =
             |[source, target]: [Access; 2]| (&source, &target) == (&request.source, &request.target);
-        if !matches!(stop, Stop::Done | Stop::Counted { .. })
-            && !without_strays().await.is_ok_and(is_as_before)
-        {
+        if !matches!(stop, Stop::Done | Stop::Counted(_)) && !without_strays().await.is_ok_and(is_as_before) {
             settings.resync = false;
             settings.ran |= saw_checkpoint;
             tokio::time::sleep(FIRST_BACKOFF).await;
             continue;
+        }
+        if let (Stop::TargetDiffers { plan, former: Some(former) }, Mode::Follow) = (&stop, settings.mode) {
+            tracing::warn!(
+                reason = stop.reason(),
+                "the edit waits, and the former keys are copied meanwhile: {stop}"
+            );
+            shared_report.read().refused_edit = Some(plan.clone());
+            let request = RunRequest { settings: settings.clone(), ..request };
+            tokio::select! {
+                ended = run_mirror(with_config(&request, former), shared_report.clone()) => return ended,
+                () = wait_until_edit_is_allowed(&request, &keyspace, &shared_report) => {}
+            }
+            shared_report.read().refused_edit = None;
+            continue;
+        }
+        if matches!(stop, Stop::CheckpointChanged | Stop::CheckpointLost) {
+            // The target may be older now.
+            shared_report.read().copied_at = None;
         }
         // `Done` is not a problem, and an agent continues after it.
         shared_report.read().stopped = (stop != Stop::Done).then(|| stop.clone());
         if stop.is_final() || settings.mode != Mode::Follow {
             return Ok(Ended::Stopped(stop));
         }
-        let is_repeated_full_read = stop.needs_full_read() && previous_stop == Some(discriminant(&stop));
+        let is_repeated_full_read = stop.plan().is_some() && previous_stop == Some(discriminant(&stop));
         wait = if is_repeated_full_read { (wait * 2).min(MAX_RETRY_AFTER_STOP) } else { RETRY_AFTER_STOP };
         previous_stop = Some(discriminant(&stop));
         tracing::warn!(reason = stop.reason(), "stopped, checks again in {} s: {stop}", wait.as_secs());
         let waited = async {
             tokio::time::sleep(wait).await;
-            if stop.needs_full_read() {
+            if stop.plan().is_some() {
                 wait_for_change(&request, &keyspace, &settings.epoch, heads_before_run).await
             } else {
                 None
@@ -249,6 +278,51 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
         };
         settings.resync = false;
         settings.ran |= saw_checkpoint;
+    }
+}
+
+/// Runs a machine with a new epoch until it stops. Also returns whether the machine has seen a checkpoint.
+async fn run_session(
+    settings: &mut RunSettings,
+    keyspace: &Keyspace,
+    request: &RunRequest,
+    shared_report: &SharedReport,
+    begun: Instant,
+) -> (Stop, bool) {
+    settings.epoch = format!("{:032x}", rand::random::<u128>());
+    let run = |shares_cluster_id| {
+        let settings = RunSettings { shares_cluster_id, ..settings.clone() };
+        Box::pin(Session::new(settings, keyspace, request, shared_report, begun).run_to_stop())
+    };
+    let ended = run(false).await;
+    if matches!(ended.0, Stop::SameCluster(_)) && prove_distinct(&request.source, &request.target).await {
+        return run(true).await;
+    }
+    ended
+}
+
+fn with_config(request: &RunRequest, config: &Config) -> RunRequest {
+    RunRequest {
+        settings: RunSettings { config: config.clone(), ..request.settings.clone() },
+        ..request.clone()
+    }
+}
+
+/// Compares the keys that an edit adds, at growing intervals, until they need no approval. Keeps their plan in the report current.
+async fn wait_until_edit_is_allowed(request: &RunRequest, keyspace: &Keyspace, shared_report: &SharedReport) {
+    let mut settings = RunSettings { mode: Mode::Recheck, ..request.settings.clone() };
+    let mut wait = RETRY_AFTER_STOP;
+    loop {
+        tokio::time::sleep(wait).await;
+        wait = (wait * 2).min(MAX_RETRY_AFTER_STOP);
+        let (stop, _) =
+            run_session(&mut settings, keyspace, request, &SharedReport::default(), Instant::now()).await;
+        if stop == Stop::Done {
+            return;
+        }
+        if let Some(plan) = stop.plan() {
+            shared_report.read().refused_edit = Some(plan.clone());
+        }
     }
 }
 
@@ -509,6 +583,11 @@ impl<'a> Session<'a> {
                 self.set_target_problem(problem);
             }
             Event::SourcePageTooLarge(_)
+                if problem.as_ref().is_some_and(|problem| problem.kind == ErrorKind::Timeout) =>
+            {
+                self.set_source_problem(problem);
+            }
+            Event::SourcePageTooLarge(_)
             | Event::TargetPageTooLarge(_)
             | Event::SiteKeyWritten
             | Event::Tick => {}
@@ -580,14 +659,19 @@ impl<'a> Session<'a> {
         }
         self.was_scanning = is_scanning;
         let mut report = self.shared_report.read();
-        report.lag = self.lag.age(now, reached);
+        if let Some(lag) = self.lag.age(now, reached) {
+            report.copied_at = Instant::now().checked_sub(lag);
+        }
+        report.lag = report.copied_at.map(|at| at.elapsed());
         // The old reason stays until the mirror has made progress: a stopped mirror tries again every few seconds.
         if view.exact || view.stats.transactions > 0 {
             report.stopped = None;
         }
         // A retry does not make the target newer, so the lag must not drop.
         let min_lag_seconds = if report.stopped.is_some() { report.lag_seconds } else { 0.0 };
-        report.lag_seconds = self.lag.seconds(now, reached).max(min_lag_seconds);
+        let unknown_for = self.lag.seconds(now, reached).max(min_lag_seconds);
+        report.lag_seconds = report.lag.map_or(unknown_for, |lag| lag.as_secs_f64());
+        log_new_plans(report.view.as_ref(), &view);
         if report.view.as_ref().map(|before| before.phase) != Some(view.phase) {
             log_phase(&view);
         }
@@ -636,9 +720,33 @@ fn log_phase(view: &View) {
     }
 }
 
+/// Logs the plans that wait while the mirror copies, when they appear or change.
+fn log_new_plans(before: Option<&View>, view: &View) {
+    if let Some(plan) =
+        view.disputed.as_ref().filter(|_| before.is_none_or(|before| before.disputed != view.disputed))
+    {
+        tracing::warn!(
+            reason = "TargetDiffers",
+            "keys that other clients wrote to the target stay as they are. A resync with the hash {} would {}",
+            plan.hash,
+            describe(plan)
+        );
+    }
+    if let Some(plan) =
+        view.leftovers.as_ref().filter(|_| before.is_none_or(|before| before.leftovers != view.leftovers))
+    {
+        tracing::warn!(
+            "the target keeps copies of keys that are now ignored. A resync with the hash {} would {}",
+            plan.hash,
+            describe(plan)
+        );
+    }
+}
+
 fn log_gap_check(gap: &GapCheck) {
     if gap.writes > 0 {
-        let keys: Vec<String> = gap.keys.iter().map(|key| shown(key)).collect();
+        let keys: Vec<String> =
+            gap.revisions.iter().take(MAX_NAMED_KEYS).map(|(_, key)| shown(key)).collect();
         let writes = gap.writes;
         let keys = keys.join(", ");
         tracing::warn!(

@@ -1,12 +1,13 @@
 //! The reasons why a mirror stops by itself. Each has one message that says what to do.
 
 use quorate_etcd::ClusterId;
-use quorate_report::mirror::status::Problem;
+use quorate_report::mirror::status::{Problem, WaitingPlan};
 
 use crate::client::denial::Denial;
 use crate::client::quirks::WITHOUT_QUIRKS;
-use crate::config::claims_key;
-use crate::engine::resync::Counts;
+use crate::config::{Config, claims_key};
+use crate::engine::plan::{describe, describe_saving, name_keys};
+
 use crate::store::origin::Origin;
 use crate::text::shown;
 
@@ -17,13 +18,8 @@ pub enum Stop {
     #[error("the target has what the source had")]
     Done,
     /// Differences were counted, and nothing else was requested.
-    #[error("a scan would {}; nothing was written (plan {plan})", describe_work(*.counts))]
-    Counted {
-        /// Number of differences.
-        counts: Counts,
-        /// Hash of the plan, which approves exactly this scan.
-        plan: String,
-    },
+    #[error("a scan would {}; nothing was written (plan {})", describe(.0), .0.hash)]
+    Counted(WaitingPlan),
     /// Another agent has taken over. This has nothing to do with the fence that keeps writers out.
     #[error(
         "another agent of this mirror has taken over, so this one has stopped writing. Run only one agent per \
@@ -86,52 +82,48 @@ pub enum Stop {
          the mirror continues from the new checkpoint in a few seconds"
     )]
     CheckpointChanged,
-    /// Before the first sync the target has keys that no mirror has written, and that differ from the source.
+    /// The target has keys that no mirror has written, and differs from the source.
     #[error(
-        "the target differs from the source (keys with other values: {}, only in the target: {}, missing \
-         there: {}). Nothing was changed. Check that source and target are not swapped; then allow the changes \
-         with --initial-sync overwrite (other values) and --prune (keys that only the target has)", .0.differing, .0.extra, .0.missing
+        "the target differs from the source (keys with other values: {}, only in the target: {}, missing there: {}): {}. \
+         None of these keys was changed{}. Check that source and target are not swapped{}",
+        plan.overwrites, plan.deletes, plan.adds, name_keys(plan), describe_saving(plan), self.flag_advice()
     )]
-    TargetDiffers(Counts),
+    TargetDiffers {
+        plan: WaitingPlan,
+        /// The configuration from before an edit that has added these keys. It can go on meanwhile.
+        former: Option<Config>,
+    },
     /// The source is a different cluster than before.
     #[error(
-        "the source is the cluster {seen}, but the target is a copy of {stored}. A scan would {}{}", describe_work(*.counts), self.flag_advice()
+        "the source is the cluster {seen}, but the target is a copy of {stored}. A scan would {}{}{}",
+        describe(plan), describe_saving(plan), self.flag_advice()
     )]
     SourceChanged {
         /// Cluster ID in the checkpoint.
         stored: ClusterId,
         /// Current cluster ID.
         seen: ClusterId,
-        /// Changes that a scan would make.
-        counts: Counts,
-        /// Hash of the plan, for approval.
-        plan: String,
+        plan: WaitingPlan,
     },
-    /// The source's history is shorter than the part that was already copied.
+    /// The source has lost a part of the history that was already copied.
     #[error(
         "the source was restored to an older state: {what}. The target may have the only copy of the lost \
-         data. A scan would {}{}", describe_work(*.counts), self.flag_advice()
+         data. A scan would {}{}{}", describe(plan), describe_saving(plan), self.flag_advice()
     )]
     SourceRewound {
-        /// The value that has decreased.
+        /// How that was found.
         what: String,
-        /// Changes that a scan would make.
-        counts: Counts,
-        /// Hash of the plan, for approval.
-        plan: String,
+        plan: WaitingPlan,
     },
     /// A scan would delete too many keys.
     #[error(
-        "a scan has deleted {deleted} keys and would {}: this is above the limit. Check that the source is the \
-         right one{}", describe_work(*.counts), self.flag_advice()
+        "a scan has deleted {deleted} keys and would {}: this is above the limit{}. Check that the source is the \
+         right one{}", describe(plan), describe_saving(plan), self.flag_advice()
     )]
     PruneGuard {
-        /// Changes that are left to do.
-        counts: Counts,
         /// Number of keys deleted so far.
         deleted: u64,
-        /// Hash of the plan, for approval.
-        plan: String,
+        plan: WaitingPlan,
     },
     /// The target rejects a value because of its size.
     #[error("{}", too_large(.key, *.bytes))]
@@ -148,7 +140,7 @@ pub enum Stop {
     )]
     Nameless(Vec<u8>),
     /// The target's `--max-txn-ops` is too low.
-    #[error("the target allows too few operations in a transaction; raise its --max-txn-ops to at least 5")]
+    #[error("the target allows too few operations in a transaction; raise its --max-txn-ops to at least 6")]
     TooFewOperations,
     /// Mirrored keys have more leases than one mirror can keep alive.
     #[error(
@@ -211,7 +203,7 @@ impl Stop {
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Done => "Done",
-            Self::Counted { .. } => "Counted",
+            Self::Counted(_) => "Counted",
             Self::Fenced => "Fenced",
             Self::Promoted => "Promoted",
             Self::Site(_) => "SiteMismatch",
@@ -221,7 +213,7 @@ impl Stop {
             Self::Unreadable { .. } => "CheckpointUnreadable",
             Self::CheckpointLost => "CheckpointLost",
             Self::CheckpointChanged => "CheckpointChanged",
-            Self::TargetDiffers(_) => "TargetDiffers",
+            Self::TargetDiffers { .. } => "TargetDiffers",
             Self::SourceChanged { .. } => "SourceChanged",
             Self::SourceRewound { .. } => "SourceRewound",
             Self::PruneGuard { .. } => "ResyncApprovalRequired",
@@ -239,18 +231,19 @@ impl Stop {
     /// Whether retrying is useless, because this run is complete or replaced. All other problems can be solved while
     /// the mirror waits.
     pub fn is_final(&self) -> bool {
-        matches!(self, Self::Done | Self::Counted { .. } | Self::Fenced)
+        matches!(self, Self::Done | Self::Counted(_) | Self::Fenced)
     }
 
-    /// Whether both sides are read in full to find out if the problem is solved.
-    pub(crate) fn needs_full_read(&self) -> bool {
-        matches!(
-            self,
-            Self::TargetDiffers(_)
-                | Self::SourceChanged { .. }
-                | Self::SourceRewound { .. }
-                | Self::PruneGuard { .. }
-        )
+    /// The plan that waits for approval. Both sides are read in full to make it again.
+    pub fn plan(&self) -> Option<&WaitingPlan> {
+        let (Self::TargetDiffers { plan, .. }
+        | Self::SourceChanged { plan, .. }
+        | Self::SourceRewound { plan, .. }
+        | Self::PruneGuard { plan, .. }) = self
+        else {
+            return None;
+        };
+        Some(plan)
     }
 
     /// The message without its [`flag_advice`](Self::flag_advice). An agent names its own remedy.
@@ -263,9 +256,9 @@ impl Stop {
     /// The end of a message that names the flags which approve a plan or reverse the direction.
     fn flag_advice(&self) -> String {
         if let Self::SourceChanged { plan, .. } | Self::SourceRewound { plan, .. } = self {
-            format!("; if that is meant, permit it with --resync={plan}")
-        } else if let Self::PruneGuard { plan, .. } = self {
-            format!("; then permit it with --resync={plan}")
+            format!("; if that is meant, permit it with --resync={}", plan.hash)
+        } else if let Self::PruneGuard { plan, .. } | Self::TargetDiffers { plan, .. } = self {
+            format!("; then permit it with --resync={}", plan.hash)
         } else if let Self::Site(SiteConflict::TargetIsActive(_) | SiteConflict::SourceIsFollower(_)) = self {
             ". To mirror the other way, exchange --source and --target".to_owned()
         } else {
@@ -284,13 +277,9 @@ fn too_large(key: &[u8], bytes: usize) -> String {
     } else {
         format!(
             "the target refuses the key {name} because of its {bytes} bytes; raise its --max-request-bytes to 64 KiB more \
-             than that of the source, or ignore the key"
+             than that of the source, or ignore the key. If the source no longer has that value, request a resync"
         )
     }
-}
-
-fn describe_work(counts: Counts) -> String {
-    format!("put {} keys, overwrite {} and delete {}", counts.missing, counts.differing, counts.extra)
 }
 
 #[cfg(test)]
@@ -299,19 +288,15 @@ mod tests {
 
     #[test]
     fn only_the_full_message_names_the_flags() {
-        let counts = Counts::default();
-        let plan = "ab".to_owned();
+        let plan = WaitingPlan { hash: "ab".to_owned(), ..WaitingPlan::default() };
         for (stop, remedy) in [
             (
                 Stop::Site(SiteConflict::TargetIsActive(2)),
                 ". To mirror the other way, exchange --source and --target",
             ),
+            (Stop::PruneGuard { deleted: 1, plan: plan.clone() }, "; then permit it with --resync=ab"),
             (
-                Stop::PruneGuard { counts, deleted: 1, plan: plan.clone() },
-                "; then permit it with --resync=ab",
-            ),
-            (
-                Stop::SourceRewound { what: String::new(), counts, plan },
+                Stop::SourceRewound { what: String::new(), plan },
                 "; if that is meant, permit it with --resync=ab",
             ),
         ] {

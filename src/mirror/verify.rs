@@ -199,7 +199,7 @@ pub async fn target_state(target: &Access, id: &MirrorId) -> Result<TargetState,
     let own = with_deadline(read_own(&client, id))
         .await
         .map_err(|error| VerifyError(describe_error(target, &error)))?;
-    let Some(stored) = own.checkpoint else {
+    let Some(stored) = &own.checkpoint else {
         return Err(VerifyError(format!("the target has no checkpoint of the mirror {:?}", id.as_str())));
     };
     let checkpoint = Checkpoint::parse(&stored.value).map_err(|problem| VerifyError(problem.to_string()))?;
@@ -209,7 +209,8 @@ pub async fn target_state(target: &Access, id: &MirrorId) -> Result<TargetState,
             checkpoint.position.phase()
         )));
     };
-    let keyspace = checkpoint.config.keyspace().map_err(|problem| VerifyError(problem.to_string()))?;
+    let config = own.config_of(&checkpoint).map_err(|problem| VerifyError(problem.to_string()))?;
+    let keyspace = config.keyspace().map_err(|problem| VerifyError(problem.to_string()))?;
     // The checkpoint's own revision is the newest one for which the checkpoint is certainly valid: later, leases may have ended.
     // But while the source is idle the target can move on, and compact that revision. The mirror has written nothing since.
     let was_compacted = own.revision > stored.modified
@@ -217,7 +218,7 @@ pub async fn target_state(target: &Access, id: &MirrorId) -> Result<TargetState,
             .await
             .map_err(|error| VerifyError(describe_error(target, &error)))?;
     let target_revision = if was_compacted { own.revision } else { stored.modified };
-    Ok(TargetState { client, revision, target_revision, keyspace, config: checkpoint.config })
+    Ok(TargetState { client, revision, target_revision, keyspace, config })
 }
 
 async fn is_compacted(client: &Client, id: &MirrorId, revision: i64) -> Result<bool, Error> {

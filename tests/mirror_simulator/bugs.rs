@@ -6,8 +6,9 @@ use quorate_mirror::engine::assembler::{Response, STREAM};
 use quorate_mirror::engine::machine::{Command, Event, GapCheck, SourceSample};
 use quorate_mirror::engine::resync::Page;
 use quorate_mirror::engine::transaction::{Guard, Node, Transaction, TxnAnswer};
-use quorate_mirror::keyspace::Fate;
+use quorate_mirror::keyspace::{Fate, SAVED_KEYS};
 use quorate_mirror::store::checkpoint::SourceIdentity;
+use quorate_mirror::store::ledger::{Ledger, RevisionSet};
 
 use super::etcd::Etcd;
 use super::keyspace;
@@ -37,10 +38,15 @@ pub(super) enum Bug {
     ForgottenEarly,
     LeaseOrNone,
     PageOfAnother,
+    NotCounted,
+    NotSaved,
+    HaltForgotten,
+    HistoryUnchecked,
+    LedgerForgotten,
 }
 
 /// Each bug with the seed that found it last. That seed is tried first, because a search for all bugs takes minutes.
-pub(super) const ALL: [(Bug, u64, &str); 20] = [
+pub(super) const ALL: [(Bug, u64, &str); 25] = [
     (Bug::HeaderIsProgress, 2, "the header of an answer with events is believed as progress"),
     (Bug::CheckpointAlone, 0, "the checkpoint is a transaction of its own"),
     (Bug::WithinARevision, 2, "fragments are taken for whole answers, so a batch ends within a revision"),
@@ -61,6 +67,11 @@ pub(super) const ALL: [(Bug, u64, &str); 20] = [
     (Bug::ForgottenEarly, 1, "leases are forgotten although the source has them"),
     (Bug::LeaseOrNone, 1_143, "of a key's lease it is compared only whether it has one"),
     (Bug::PageOfAnother, 3_561_156_767, "a page of the target is read although another agent is the owner"),
+    (Bug::NotCounted, 0, "a first sync writes before it has compared all keys"),
+    (Bug::NotSaved, 0, "an approved scan does not save the values that it discards"),
+    (Bug::HaltForgotten, 0, "a stop at a rolled-back source ends when the source's counters have caught up"),
+    (Bug::HistoryUnchecked, 0, "a source whose counters are high enough is taken for the same"),
+    (Bug::LedgerForgotten, 0, "a restarted agent takes other clients' keys for its own"),
 ];
 
 impl Bug {
@@ -106,6 +117,18 @@ impl Bug {
             (Self::ForeignUnseen, Event::GapChecked(number, _)) => {
                 vec![Event::GapChecked(number, GapCheck::default())]
             }
+            (Self::HaltForgotten | Self::LedgerForgotten, Event::OwnKeys(mut own)) => {
+                if let Some(stored) = &mut own.ledger {
+                    let mut ledger = Ledger::parse(&stored.value).unwrap();
+                    if self == Self::HaltForgotten {
+                        ledger.halt = None;
+                    } else {
+                        ledger.foreign = RevisionSet::default();
+                    }
+                    stored.value = ledger.text();
+                }
+                vec![Event::OwnKeys(own)]
+            }
             (_, event) => vec![event],
         }
     }
@@ -141,8 +164,10 @@ impl Bug {
     }
 
     /// The revision at which the machine's watches really begin.
-    pub(super) fn watch_from(self, from: i64) -> i64 {
-        from + i64::from(self == Self::AfterTheKnown) + 2 * i64::from(self == Self::OneLate)
+    pub(super) fn watch_from(self, from: i64, known: i64) -> i64 {
+        // A watch that begins earlier, to check the source's history, would show these bugs at once.
+        let is_at_known = from >= known;
+        from + i64::from(self == Self::AfterTheKnown && is_at_known) + 2 * i64::from(self == Self::OneLate)
     }
 
     /// The part of a transaction that reaches the target.
@@ -161,6 +186,11 @@ impl Bug {
         if self == Self::VacantUnasked {
             let when = transaction.when.into_iter().filter(|guard| !matches!(guard, Guard::Vacant(..)));
             return vec![Transaction { when: when.collect(), ..transaction }];
+        }
+        if self == Self::NotSaved {
+            let is_saved = |node: &Node| matches!(node, Node::Put { key, .. } if key.starts_with(SAVED_KEYS));
+            let then = transaction.then.into_iter().filter(|node| !is_saved(node)).collect();
+            return vec![Transaction { then, ..transaction }];
         }
         if self == Self::AddUnasked {
             return vec![Transaction { then: unconditional(transaction.then), ..transaction }];

@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_etcd::ClusterId;
-use quorate_mirror::config::MirrorId;
-use quorate_mirror::engine::machine::Refusal;
+use quorate_mirror::config::{MirrorId, claims_key};
+use quorate_mirror::engine::machine::{GapCheck, OwnKeys, Refusal};
 use quorate_mirror::engine::resync::{Page, PageEntry};
 use quorate_mirror::engine::transaction::{Guard, Lease, Node, Outcome, OwnKey, Transaction, TxnAnswer};
-use quorate_mirror::keyspace::Span;
+use quorate_mirror::keyspace::{Fate, Keyspace, Span};
 use quorate_mirror::store::checkpoint::SourceIdentity;
 use quorate_report::mirror::leases::HoldingLeases;
 
@@ -147,6 +147,38 @@ impl Etcd {
 
     pub(super) fn stored(&self, key: &[u8]) -> Option<OwnKey> {
         self.keys.get(key).map(|value| OwnKey { value: value.bytes.clone(), modified: value.modified })
+    }
+
+    pub(super) fn own_keys(&self) -> OwnKeys {
+        let id = MirrorId::new("default").unwrap();
+        OwnKeys {
+            cluster: self.identity.cluster.0,
+            revision: self.revision,
+            owner: self.stored(&id.key("owner")),
+            checkpoint: self.stored(&id.key("checkpoint")),
+            site: self.stored(&id.key("site")),
+            claims: self.stored(&claims_key()),
+            configs: self.stored(&id.key("configs")),
+            ledger: self.stored(&id.key("ledger")),
+        }
+    }
+
+    /// Mirrored keys of this target that changed without a checkpoint.
+    pub(super) fn check_gap(&self, keyspace: &Keyspace, from: i64, through: i64) -> GapCheck {
+        if from <= self.compacted {
+            return GapCheck { unknown: true, compacted: self.compacted, ..GapCheck::default() };
+        }
+        let checkpoint = MirrorId::new("default").unwrap().key("checkpoint");
+        let mut gap = GapCheck::default();
+        for revision in from..=through {
+            let changes = self.history.get(usize::try_from(revision).unwrap());
+            let changes = changes.filter(|changes| changes.iter().all(|change| change.key != checkpoint));
+            let is_mirrored = |change: &&Change| matches!(keyspace.of_target(&change.key), Fate::Mirrored(_));
+            let mirrored: Vec<&Change> = changes.into_iter().flatten().filter(is_mirrored).collect();
+            gap.writes += mirrored.len() as u64;
+            gap.revisions.extend(mirrored.first().map(|change| (revision, change.key.clone())));
+        }
+        gap
     }
 
     /// Creates a lease, unless it already exists.

@@ -1,16 +1,19 @@
-//! Checks the invariants I1 to I7 of `src/mirror/lib.rs` after every transaction of a mirror.
+//! Checks the invariants I1 to I7 of `src/mirror/lib.rs`, and N3 to N5 of the engine, after every transaction of a mirror.
 
 use std::collections::BTreeMap;
 
 use quorate_mirror::config::{Config, LeasePolicy, MirrorId};
-use quorate_mirror::engine::resync::Owned;
+
 use quorate_mirror::engine::transaction::Lease;
 use quorate_mirror::keyspace::{Fate, Keyspace, OWN_KEYS};
-use quorate_mirror::store::checkpoint::{Checkpoint, Position, Scan};
+use quorate_mirror::store::checkpoint::{Checkpoint, Position};
+use quorate_mirror::store::ledger::Ledger;
+use quorate_mirror::store::saved;
+use quorate_mirror::text::shown;
 
-use super::etcd::{Change, Etcd, holding};
-use super::keyspace;
+use super::etcd::{Etcd, holding};
 use super::pair::Pair;
+use super::{STRANGERS, keyspace};
 
 /// Keys by their source names.
 type State = BTreeMap<Vec<u8>, (Vec<u8>, i64)>;
@@ -35,12 +38,19 @@ pub(super) fn transaction(pair: &mut Pair, before: &Etcd) -> Result<(), String> 
     let new = parse(&pair.target).unwrap();
     if let Some(old) = &old {
         counter(old, &new)?;
-        forward(old, &new)?;
+        let has_scanned = new.last_change.is_some_and(|last| last.scanned == new.position.revision());
+        forward(old, &new, has_scanned && !pair.before.is_empty() && !pair.approved.is_empty())?;
     }
     pair.divided += u64::from(matches!(new.position, Position::Stream { offset: 1.., .. }));
-    let keyspace = keyspace(&new.config);
-    own_keys_only(pair, before, &keyspace, &data, old.as_ref())?;
-    exact(pair, &keyspace, &new)
+    let config = pair.target.own_keys().config_of(&new).map_err(|error| format!("I2 one step: {error}"))?;
+    let keyspace = keyspace(&config);
+    if let Some(old) = old.filter(|_| !data.is_empty()) {
+        decided_first(pair, before)?;
+        for key in data {
+            own_key_only(pair, before, &keyspace, key, [&old, &new])?;
+        }
+    }
+    exact(pair, &keyspace, &config, &new)
 }
 
 /// The counter increases by one: no transaction was applied twice, and no other writer came in between.
@@ -51,9 +61,9 @@ fn counter(old: &Checkpoint, new: &Checkpoint) -> Result<(), String> {
     Err(format!("I6 once: checkpoint {} after {}", new.counter, old.counter))
 }
 
-fn forward(old: &Checkpoint, new: &Checkpoint) -> Result<(), String> {
+fn forward(old: &Checkpoint, new: &Checkpoint, is_approved: bool) -> Result<(), String> {
     // A user has approved a new start after the source was restored to an older state.
-    if new.source.applied < old.source.applied {
+    if new.source.applied < old.source.applied || is_approved {
         return Ok(());
     }
     match (&old.position, &new.position) {
@@ -64,60 +74,82 @@ fn forward(old: &Checkpoint, new: &Checkpoint) -> Result<(), String> {
     }
 }
 
-fn own_keys_only(
+/// No data are written while a decision is due.
+fn decided_first(pair: &Pair, before: &Etcd) -> Result<(), String> {
+    let policy = pair.policy;
+    if pair.was_occupied && pair.approved.is_empty() && !policy.overwrite && !policy.prune {
+        return Err("N4 compare first: keys are written to a target that differs".to_owned());
+    }
+    match ledger(before) {
+        Ledger { halt: Some(halt), approval: None, .. } => {
+            Err(format!("N5 stop lasts: keys are written despite {halt:?}"))
+        }
+        Ledger { .. } => Ok(()),
+    }
+}
+
+fn ledger(target: &Etcd) -> Ledger {
+    let stored = target.stored(&MirrorId::new("default").unwrap().key("ledger"));
+    stored.map(|stored| Ledger::parse(&stored.value).unwrap()).unwrap_or_default()
+}
+
+/// Another client's value is discarded only by a write of the source to that key, or with an approval.
+fn own_key_only(
     pair: &mut Pair,
     before: &Etcd,
     keyspace: &Keyspace,
-    data: &[&[u8]],
-    old: Option<&Checkpoint>,
+    key: &[u8],
+    [old, new]: [&Checkpoint; 2],
 ) -> Result<(), String> {
-    for key in data {
-        let shown = key.escape_ascii();
-        let Fate::Mirrored(source) = keyspace.of_target(key) else {
-            return Err(format!("I7 its own: {shown} is not mirrored"));
-        };
-        if !pair.foreign.contains(*key) {
-            continue;
+    let name = shown(key);
+    let is_named = pair.approved.iter().any(|plan| plan.keys.contains(&name));
+    let stranger = before.stored(key).filter(|stored| STRANGERS.contains(&stored.value.as_slice()));
+    let Fate::Mirrored(source) = keyspace.of_target(key) else {
+        let is_leftover = is_named && stranger.is_none() && pair.reconfigured > 0;
+        return if is_leftover { Ok(()) } else { Err(format!("I7 its own: {name} is not mirrored")) };
+    };
+    pair.foreign.remove(key);
+    let Some(stranger) = stranger else { return Ok(()) };
+    let is_streamed = match &new.position {
+        Position::Stream { .. } => old.position.scan().is_none(),
+        Position::First(scan) | Position::Resync(scan) => {
+            scan.cursor.as_ref().is_some_and(|cursor| source < *cursor)
         }
-        // In the range that the mirror had passed before this transaction, another client may have created the key
-        // since.
-        let passed = match old.map(|old| &old.position) {
-            None => false,
-            Some(Position::Stream { .. } | Position::Resync(_)) => true,
-            Some(Position::First(scan)) => {
-                scan.cursor.as_ref().is_some_and(|cursor| source < *cursor)
-                    || Owned::new(scan).unwrap().has(key, 0)
-                    || came_later(before, keyspace, scan, key, &source)
-                    || pair.unseen.contains(*key) && is_changed_since(&pair.source, &source, scan.revision)
-            }
-        };
-        if !passed && !pair.policy.overwrite && !pair.policy.prune {
-            return Err(format!("I7 its own: {shown} existed before, and was changed without permission"));
-        }
-        pair.foreign.remove(*key);
+    };
+    let since = if pair.before.is_empty() { old.position.known() } else { 0 };
+    let is_allowed = pair.repair || pair.policy.overwrite || pair.policy.prune;
+    if is_allowed
+        || (is_streamed && is_changed_since(&pair.source, &source, since))
+        || is_streamed && !pair.before.is_empty()
+    {
+        return Ok(());
+    }
+    if !is_named {
+        return Err(format!("N3 its own: {name} has another client's value, and no approved plan names it"));
+    }
+    let saved = pair.target.stored(&saved::name(&MirrorId::new("default").unwrap(), key, stranger.modified));
+    if saved.is_none_or(|saved| saved.value != stranger.value) {
+        return Err(format!("N3 saved: the value of {name} is gone"));
     }
     Ok(())
 }
 
-/// Whether the scan had already compared later keys, and added some of them, when this key was created. A checkpoint
-/// does not contain its own revision.
-fn came_later(before: &Etcd, keyspace: &Keyspace, scan: &Scan, key: &[u8], source: &[u8]) -> bool {
-    let modified = |key: &[u8]| before.stored(key).map(|stored| stored.modified);
-    let newest = modified(&MirrorId::new("default").unwrap().key("checkpoint"));
-    let is_later = |change: &Change| matches!(keyspace.of_target(&change.key), Fate::Mirrored(other) if *other > *source);
-    let added_later = |revision: i64| before.history[usize::try_from(revision).unwrap()].iter().any(is_later);
-    let mut added = scan.written.iter().copied().chain(newest);
-    added.any(|revision| modified(key).is_some_and(|made| revision < made) && added_later(revision))
-}
-
-/// Whether the source has changed this key after its page was read. The mirror then writes it as it does while it streams.
+/// Whether the source has changed this key after this revision.
 fn is_changed_since(source: &Etcd, key: &[u8], revision: i64) -> bool {
     let later = source.history.iter().skip(usize::try_from(revision).unwrap() + 1);
     later.flatten().any(|change| change.key == key)
 }
 
-fn exact(pair: &Pair, keyspace: &Keyspace, new: &Checkpoint) -> Result<(), String> {
-    let held = target(&pair.target, keyspace, pair);
+fn exact(pair: &Pair, keyspace: &Keyspace, config: &Config, new: &Checkpoint) -> Result<(), String> {
+    let mut held = target(&pair.target, keyspace, pair);
+    // A scan leaves a key alone whose writer is unknown, because the target has compacted its last change unchecked.
+    let unchecked = ledger(&pair.target).foreign;
+    let is_unchecked = |key: &[u8]| {
+        let Fate::Mirrored(target) = keyspace.of_source(key) else { return false };
+        let modified = pair.target.stored(&target).map_or(i64::MAX, |stored| stored.modified);
+        modified <= pair.target.compacted && (unchecked.contains(modified) || modified > new.checked_through)
+    };
+    held.retain(|key, _| !is_unchecked(key));
     let sources = || pair.before.iter().chain([&pair.source]);
     // Keys deleted with an expired target lease are missing until they are written again, at the latest by the end.
     let stays = |key: &[u8]| match keyspace.of_source(key) {
@@ -125,8 +157,8 @@ fn exact(pair: &Pair, keyspace: &Keyspace, new: &Checkpoint) -> Result<(), Strin
         Fate::Ignored | Fate::OwnKey | Fate::Outside | Fate::Nameless => true,
     };
     let at = |etcd: &Etcd, revision| {
-        let mut state = source(etcd, revision, keyspace, &new.config, pair);
-        state.retain(|key, _| stays(key));
+        let mut state = source(etcd, revision, keyspace, config, pair);
+        state.retain(|key, _| stays(key) && !is_unchecked(key));
         state
     };
     match &new.position {
@@ -216,19 +248,12 @@ fn checkpoint(pair: &Pair) -> Option<Checkpoint> {
     stored.map(|stored| Checkpoint::parse(&stored.value).unwrap())
 }
 
-/// Whether the key is missing in the target, and no mirror has reached it yet.
-pub(super) fn untouched(pair: &Pair, key: &[u8]) -> bool {
-    let position = checkpoint(pair).map(|checkpoint| checkpoint.position);
-    let keyspace = keyspace(&pair.config);
-    let Fate::Mirrored(source) = keyspace.of_target(key) else { return false };
-    let before = match position {
-        None => true,
-        Some(Position::First(scan)) => {
-            scan.cursor.is_none_or(|cursor| source >= cursor) && scan.owned.is_empty()
-        }
-        Some(Position::Resync(_) | Position::Stream { .. }) => false,
-    };
-    before && !pair.target.keys.contains_key(key)
+/// Whether a rollback of the source is certain to be found by the last change in the checkpoint, if the source keeps its history.
+pub(super) fn knows_last_change(pair: &Pair) -> bool {
+    let last = checkpoint(pair)
+        .filter(|stored| matches!(stored.position, Position::Stream { offset: 0, .. }))
+        .and_then(|stored| stored.last_change);
+    follows(pair) && last.is_some_and(|last| last.scanned == 0 && last.revision > pair.source.compacted)
 }
 
 /// The source's applied index in the checkpoint.
@@ -243,14 +268,16 @@ pub(super) fn streams(pair: &Pair) -> bool {
 
 /// Whether the first sync has ended, and the checkpoint has the current configuration.
 pub(super) fn follows(pair: &Pair) -> bool {
-    streams(pair) && checkpoint(pair).is_some_and(|checkpoint| checkpoint.config == pair.config)
+    streams(pair) && checkpoint(pair).is_some_and(|checkpoint| checkpoint.config.is(&pair.config))
 }
 
 /// At the end both sides must be equal, whatever other clients have written.
 pub(super) fn end(pair: &mut Pair) -> Result<(), String> {
     let meddled = std::mem::take(&mut pair.meddled);
+    let foreign = std::mem::take(&mut pair.foreign);
     let alike = alike(pair);
     pair.meddled = meddled;
+    pair.foreign = foreign;
     alike
 }
 

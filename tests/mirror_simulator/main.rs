@@ -48,11 +48,16 @@ const ACTIONS: usize = 260;
 const WARM_UP: usize = 150;
 /// Rounds within which a history must settle: several times the longest observed.
 const ROUNDS: usize = 4_000;
+/// Rounds that a user waits before the next request.
+const PATIENCE_ROUNDS: usize = 200;
 /// Further rounds in which leases of the target must be kept alive: ten times their TTL, and longer than the interval
 /// at which the source is asked for them.
 const LEASE_ROUNDS: usize = 2_000;
 /// Number of configurations.
 const CONFIGS: usize = 9;
+
+/// The values that other clients write to the target.
+const STRANGERS: [&[u8]; 2] = [b"own", b"meddled"];
 
 /// Result of a history.
 struct Report {
@@ -87,7 +92,8 @@ fn config(choice: usize) -> Config {
     let locks = ignoring(&["(/b)?/a/locks(/.*)?"]);
     match choice {
         0 => Config::whole(),
-        1 => Config { ignore: locks, ..Config::whole() },
+        // This one is so long that checkpoints name it by its hash.
+        1 => Config { ignore: [locks, vec!["x".repeat(100)]].concat(), ..Config::whole() },
         2 => Config { mappings: vec![mapping("/a/", "/a/")], ..Config::whole() },
         3 => Config { mappings: vec![mapping("/a/", "/b/a/")], ignore: locks, ..Config::whole() },
         4 => Config { mappings: vec![mapping("/a/", "/z/"), mapping("/c/", "/b/")], ..Config::whole() },
@@ -169,6 +175,18 @@ fn create_initial_keys(pair: &mut Pair) {
     }
     if pair.chance(0.12) {
         foreign(pair);
+        pair.was_occupied = !pair.foreign.is_empty();
+        // As with swapped sites, the target has keys that the source has, too.
+        let keyspace = keyspace(&pair.config);
+        for (key, value) in pair.source.keys.clone() {
+            if let (Fate::Mirrored(key), true) =
+                (keyspace.of_source(&key), pair.was_occupied && pair.chance(0.5))
+                && !pair.foreign.contains(&key)
+            {
+                pair.target.write(vec![etcd::Change { key, value: Some(value.bytes), lease: 0 }]);
+            }
+        }
+
         pair.policy = match pair.below(3) {
             0 => InitialSyncPolicy { overwrite: true, prune: true },
             _ => InitialSyncPolicy::default(),
@@ -181,7 +199,7 @@ fn put_in_target(pair: &mut Pair, key: &str) {
     pair.target.write(vec![change]);
 }
 
-/// Another client creates a target key in a range that no mirror has reached yet.
+/// Another client puts a mirrored key in the target.
 fn foreign(pair: &mut Pair) {
     let number = pair.below(10);
     let Some(first) = pair.config.mappings.first() else { return };
@@ -190,7 +208,7 @@ fn foreign(pair: &mut Pair) {
     make_foreign(pair, &key);
 }
 
-/// Another client creates a key that the mirror is about to add: the key was missing when the target was read.
+/// Another client puts a key that a scan is about to put, after the scan has read it.
 fn foreign_between(pair: &mut Pair) {
     let adding = pair.adding();
     if !adding.is_empty() {
@@ -200,17 +218,14 @@ fn foreign_between(pair: &mut Pair) {
 }
 
 fn make_foreign(pair: &mut Pair, key: &str) {
-    if judge::untouched(pair, key.as_bytes()) {
+    if matches!(keyspace(&pair.config).of_target(key.as_bytes()), Fate::Mirrored(_)) {
         pair.foreign.insert(key.as_bytes().to_vec());
-        if pair.has_read(key.as_bytes()) {
-            pair.unseen.insert(key.as_bytes().to_vec());
-        }
         pair.note(format!("foreign {key}"));
         put_in_target(pair, key);
     }
 }
 
-/// Another client changes, creates or deletes a mirrored key of the target, where a scan will repair it.
+/// Another client changes, creates or deletes a mirrored key of the target.
 fn write_as_other_client(pair: &mut Pair, seen: &mut Coverage) {
     let number = pair.below(10);
     let is_put = pair.chance(0.5);
@@ -218,7 +233,7 @@ fn write_as_other_client(pair: &mut Pair, seen: &mut Coverage) {
     let prefix = if first.target.is_empty() { "/a/" } else { &first.target };
     let key = format!("{prefix}k{number}").into_bytes();
     let mirrored = matches!(keyspace(&pair.config).of_target(&key), Fate::Mirrored(_));
-    if !pair.repair || !mirrored || !judge::follows(pair) {
+    if !mirrored || (pair.was_occupied && !judge::streams(pair)) {
         return;
     }
     pair.note(format!("meddled {}", key.escape_ascii()));
@@ -230,8 +245,11 @@ fn write_as_other_client(pair: &mut Pair, seen: &mut Coverage) {
 
 /// Whether the source may change now.
 fn may_change(pair: &Pair) -> bool {
-    // The applied index shows that a source was restored. Once new writes have raised the index above the old value, no
-    // mirror could detect that; so here nothing is written until the mirror has seen the lower index.
+    if pair.is_diverging {
+        return true;
+    }
+    // Without a last change, only the applied index shows that a source was restored. So nothing is written until the mirror has
+    // seen the lower index.
     let unseen = judge::applied(pair).is_some_and(|stored| {
         stored > pair.source.identity.applied && stored <= pair.source.identity.applied + 1
     });
@@ -318,7 +336,7 @@ fn act(pair: &mut Pair, seen: &mut Coverage) {
         64..84 => write(pair),
         84..88 => pair.tick(agent),
         88 => pair.cut(agent),
-        89..91 => {
+        89..91 if !pair.is_diverging => {
             let back = i64::try_from(pair.below(4)).unwrap();
             let revision = pair.source.revision - back;
             pair.source.compact(revision);
@@ -335,9 +353,12 @@ fn act(pair: &mut Pair, seen: &mut Coverage) {
         }
         94 if running < 2 => drop(pair.start(Mode::Follow, None)),
         95 if pair.chance(0.3) => pair.deny(agent),
-        96 if pair.chance(0.15) => roll_back_source(pair, seen),
-        97 if pair.chance(0.2) => reconfigure(pair),
-        98 if pair.chance(0.1) => restore_target(pair),
+        95 if pair.chance(0.1) => pair.target.compact(pair.target.revision),
+        96 if pair.chance(0.25) && !pair.is_diverging => roll_back_source(pair, seen),
+        96 if pair.chance(0.5) => decide(pair, agent),
+        97 if pair.chance(0.2) && !pair.is_diverging => reconfigure(pair),
+        98 if pair.chance(0.1) && !pair.is_diverging => restore_target(pair),
+        98 if pair.chance(0.3) => write_as_other_client(pair, seen),
         99 if pair.chance(0.15) => foreign(pair),
         99 if pair.chance(0.5) => write_as_other_client(pair, seen),
         100..102 => end_lease(pair),
@@ -351,11 +372,30 @@ fn act(pair: &mut Pair, seen: &mut Coverage) {
     }
 }
 
+/// The user approves the plan that an agent shows, or else requests a resync. Either restarts the agent.
+fn decide(pair: &mut Pair, agent: usize) {
+    let view = pair.agents[agent].machine.view();
+    let stopped = pair.agents[agent].over.as_ref().and_then(Stop::plan).cloned();
+    let plan = stopped.or(view.disputed).or(view.leftovers);
+    if plan.is_none() && pair.is_diverging {
+        return;
+    }
+    pair.note(format!("resync, with {plan:?}"));
+    pair.approved.extend(plan.clone());
+    pair.wants_resync = true;
+    pair.crash(agent);
+    pair.start(Mode::Follow, plan.map(|plan| plan.hash));
+}
+
 /// Restores the source: the same IDs and term, an older state, and a new log.
 fn roll_back_source(pair: &mut Pair, seen: &mut Coverage) {
     if judge::applied(pair).is_none_or(|applied| applied <= 4) {
         return;
     }
+    let is_streaming = |agent: &pair::Agent| agent.over.is_some() || agent.machine.view().exact;
+    let is_plain =
+        pair.before.is_empty() && pair.agents.iter().all(is_streaming) && !pair.repair && !recreates(pair);
+    let goes_on = is_plain && judge::knows_last_change(pair) && pair.chance(0.8);
     let back = pair.below(6);
     let old = pair.source.clone();
     let revision = (old.revision - i64::try_from(back).unwrap()).max(1);
@@ -373,7 +413,15 @@ fn roll_back_source(pair: &mut Pair, seen: &mut Coverage) {
     pair.source = restored;
     // Earlier messages are lost, and so are all connections and answers of the old process.
     pair.drop_abandoned();
-    pair.frozen = true;
+    pair.frozen = !goes_on;
+    pair.is_diverging = goes_on;
+    if goes_on && pair.chance(0.5) {
+        // The source's counters pass their old values before any agent looks.
+        let old = pair.before.last().unwrap().identity.applied;
+        while pair.source.identity.applied <= old {
+            write(pair);
+        }
+    }
     for agent in 0..pair.agents.len() {
         pair.cut_all(agent);
     }
@@ -400,7 +448,9 @@ fn reconfigure(pair: &mut Pair) {
 fn restore_target(pair: &mut Pair) {
     if let Some(backup) = pair.backup.take() {
         pair.note("target restored");
-        pair.foreign.retain(|key| backup.keys.contains_key(key));
+        let is_strangers =
+            |(_, value): &(&Vec<u8>, &etcd::Value)| STRANGERS.contains(&value.bytes.as_slice());
+        pair.meddled.extend(backup.keys.iter().filter(is_strangers).map(|(key, _)| key.clone()));
         pair.target = backup;
         pair.restored += 1;
     } else {
@@ -417,8 +467,8 @@ fn settle(pair: &mut Pair, seen: &mut Coverage) -> Result<(), String> {
         pair.crash(0);
     }
     pair.drop_abandoned();
-    let mut approved = None;
     let mut starts = 0;
+    let mut next_decision = PATIENCE_ROUNDS;
     pair.start(Mode::Follow, None);
     for round in 0..ROUNDS {
         calm_round(pair, round);
@@ -429,17 +479,29 @@ fn settle(pair: &mut Pair, seen: &mut Coverage) -> Result<(), String> {
         if let Some(stop) = pair.agents[0].over.clone() {
             starts += 1;
             *seen.stops.entry(stop.reason()).or_default() += 1;
-            approved = remedy(pair, &stop, approved)?;
+            check_stop(pair, &stop)?;
             if starts > 8 {
                 return Err(format!("stuck: stops again and again, {}", stop.reason()));
             }
-            pair.crash(0);
-            pair.start(Mode::Follow, approved.clone());
-        } else if view.exact
-            && view.revision >= pair.source.revision - 1
-            && pair.idle(0)
-            && judge::end(pair).is_ok()
-        {
+            decide(pair, 0);
+        } else if view.exact && view.revision >= pair.source.revision - 1 && pair.idle(0) {
+            if view.disputed.is_some()
+                && !has_strangers(pair)
+                && pair.target.compacted == 0
+                && pair.restored == 0
+            {
+                return Err("made up: a plan for other clients' keys, although none has written".to_owned());
+            }
+            if judge::end(pair).is_err() || view.disputed.is_some() || view.foreign.writes > 0 {
+                // The user waits for a while, and then does what the status says.
+                let needs_user = view.disputed.is_some() || view.foreign.writes > 0 || has_strangers(pair);
+                if needs_user && round >= next_decision {
+                    pair.is_diverging = false;
+                    next_decision = round + PATIENCE_ROUNDS;
+                    decide(pair, 0);
+                }
+                continue;
+            }
             seen.scans += view.stats.scans;
             seen.streams += u64::from(view.stats.scans == 0);
             if pair.repair {
@@ -505,16 +567,19 @@ fn calm_round(pair: &mut Pair, round: usize) {
     }
 }
 
-/// What a user does about a stop; returns the plan that they approve.
-fn remedy(pair: &mut Pair, stop: &Stop, approved: Option<String>) -> Result<Option<String>, String> {
+fn has_strangers(pair: &Pair) -> bool {
+    pair.was_occupied || !pair.foreign.is_empty() || !pair.meddled.is_empty()
+}
+
+/// Fails unless something has happened that explains this stop.
+fn check_stop(pair: &Pair, stop: &Stop) -> Result<(), String> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "whatever else stops a mirror here is a defect")]
     match stop {
-        Stop::SourceRewound { plan, .. } if !pair.before.is_empty() => Ok(Some(plan.clone())),
-        Stop::PruneGuard { plan, .. } => Ok(Some(plan.clone())),
+        Stop::SourceRewound { .. } if !pair.before.is_empty() => Ok(()),
+        Stop::PruneGuard { .. } => Ok(()),
         // Keys that one configuration copied and the next one ignored count as foreign with the third.
-        Stop::TargetDiffers(_) if !pair.foreign.is_empty() || pair.reconfigured > 1 => {
-            pair.policy = InitialSyncPolicy { overwrite: true, prune: true };
-            Ok(approved)
+        Stop::TargetDiffers { .. } if has_strangers(pair) || pair.reconfigured > 1 || pair.policy.prune => {
+            Ok(())
         }
         other => Err(format!("stop {}: {other}", other.reason())),
     }
@@ -720,7 +785,7 @@ fn a_plan_counts_only_the_differences_of_its_own_scan() {
     pair.verbose = true;
     let report = history_of(pair, seed);
     let plan = report.journal.iter().rfind(|line| line.contains("Stop(PruneGuard")).unwrap();
-    assert!(report.violation.is_none() && plan.contains("extra: 1 "), "{:?}: {plan}", report.violation);
+    assert!(report.violation.is_none() && plan.contains("deletes: 1,"), "{:?}: {plan}", report.violation);
 }
 
 /// The seeds cover: a page of a restored source after pages of the old one; a first sync that begins again behind another

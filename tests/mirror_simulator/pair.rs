@@ -7,14 +7,15 @@ use quorate_mirror::config::{Config, InitialSyncPolicy, Limits, MirrorId, claims
 use quorate_mirror::engine::assembler::{Canceled, Response, STREAM, WatchEvent};
 use quorate_mirror::engine::batch::KeyChange;
 use quorate_mirror::engine::machine::{
-    Command, Event, GapCheck, LeaseAnswer, LeaseRequest, Machine, Mode, OwnKeys, RunSettings, SeenSite,
-    SourceSample, Watchers,
+    Command, Event, LeaseAnswer, LeaseRequest, Machine, Mode, Phase, RunSettings, SeenSite, SourceSample,
+    Watchers,
 };
 use quorate_mirror::engine::ranges::Ranges;
 use quorate_mirror::engine::transaction::{Guard, Node, Transaction};
-use quorate_mirror::keyspace::{Fate, Keyspace, Side, Span};
+use quorate_mirror::keyspace::{Keyspace, Side, Span};
 use quorate_mirror::stop::Stop;
 use quorate_mirror::store::checkpoint::Claims;
+use quorate_report::mirror::status::WaitingPlan;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -72,8 +73,6 @@ pub(super) struct Agent {
     /// A transaction that the agent has already sent once.
     resent: Option<Transaction>,
     ranges: Vec<Span>,
-    /// The parts of the target that the agent has read.
-    read: Vec<Span>,
 }
 
 /// The whole simulation.
@@ -95,8 +94,14 @@ pub(super) struct Pair {
     pub(super) max_timely_bytes: Option<u64>,
     /// Target keys that no mirror has written.
     pub(super) foreign: BTreeSet<Vec<u8>>,
-    /// The `foreign` keys that were created where a running agent had already read, and that no later read has returned.
-    pub(super) unseen: BTreeSet<Vec<u8>>,
+    /// Whether the target had another client's mirrored key before the first agent ran.
+    pub(super) was_occupied: bool,
+    /// The plans that the user has approved.
+    pub(super) approved: Vec<WaitingPlan>,
+    /// Whether the next agent is asked to scan.
+    pub(super) wants_resync: bool,
+    /// Whether the source was rolled back and goes on at once, and no mirror has dealt with that yet.
+    pub(super) is_diverging: bool,
     /// Whether the mirrors repair other clients' writes.
     pub(super) repair: bool,
     /// Mirrored target keys that another client has written: they may have any value until the end.
@@ -143,7 +148,10 @@ impl Pair {
             limits: Limits { page_keys: 4, ..Limits::default() },
             max_timely_bytes: None,
             foreign: BTreeSet::new(),
-            unseen: BTreeSet::new(),
+            was_occupied: false,
+            approved: Vec::new(),
+            wants_resync: false,
+            is_diverging: false,
             repair: false,
             meddled: BTreeSet::new(),
             bug,
@@ -185,13 +193,14 @@ impl Pair {
             policy: Some(self.policy),
             limits: self.limits,
             epoch: format!("run-{}", self.started),
-            resync: false,
+            resync: std::mem::take(&mut self.wants_resync),
             approved,
             mode,
             ran: false,
             active: None,
             repair: self.repair,
             observed: false,
+            shares_cluster_id: false,
         };
         let keyspace = Keyspace::clone(&keyspace(&self.bug.keyspace(&self.config)));
         let ranges = keyspace.spans(Side::Source);
@@ -204,7 +213,6 @@ impl Pair {
             over: None,
             resent: None,
             ranges,
-            read: Vec::new(),
         });
         let agent = self.agents.len() - 1;
         self.enqueue(agent, commands);
@@ -222,12 +230,7 @@ impl Pair {
         self.note("crash");
     }
 
-    /// Whether a running agent has read the target where this key would be.
-    pub(super) fn has_read(&self, key: &[u8]) -> bool {
-        self.agents.iter().flat_map(|agent| &agent.read).any(|span| span.contains(key))
-    }
-
-    /// Keys that running transactions would add.
+    /// Keys that running transactions of a scan would put.
     pub(super) fn adding(&self) -> Vec<String> {
         let requests = self.agents.iter().flat_map(|agent| &agent.requests);
         let added = requests.filter_map(|request| match (&request.command, &request.answer) {
@@ -306,7 +309,14 @@ impl Pair {
     }
 
     fn watch(&mut self, agent: usize, number: u64, from: i64, watchers: Watchers) {
-        let from = self.bug.watch_from(from);
+        let known = self.agents[agent].machine.view().revision;
+        if self.bug == Bug::HistoryUnchecked && from < known {
+            let canceled = Some(Canceled { compacted: known, reason: String::new() });
+            let response =
+                Response { canceled, cluster: self.source.identity.cluster.0, ..Response::default() };
+            return self.deliver(agent, Event::WatchAnswer(number, response));
+        }
+        let from = self.bug.watch_from(from, known);
         let agent = &mut self.agents[agent];
         let hull = Span {
             start: agent.ranges.iter().map(|span| span.start.clone()).min().unwrap(),
@@ -451,7 +461,7 @@ impl Pair {
 
     fn carry_out(&mut self, agent: usize, command: &Command) -> Event {
         match command {
-            Command::ReadOwnKeys => Event::OwnKeys(self.own()),
+            Command::ReadOwnKeys => Event::OwnKeys(self.target.own_keys()),
             Command::Commit(transaction) => {
                 let again = self.agents[agent].resent.as_ref() == Some(transaction);
                 self.touch_claims(transaction);
@@ -463,7 +473,7 @@ impl Pair {
                     answer = self.transact(&transaction);
                 }
                 if let Event::Committed(answer) = &answer {
-                    self.refused += u64::from(answer.refused_adds() > 0);
+                    self.refused += u64::from(answer.refused_changes() > 0);
                 }
                 answer
             }
@@ -476,14 +486,15 @@ impl Pair {
                     return Event::TargetPageLost(*number);
                 }
                 let mut page = self.target.range(span, *limit);
-                let last = page.entries.last().filter(|_| page.more).map(|entry| entry.key.clone());
-                self.agents[agent].read.push(Span { end: last.or_else(|| span.end.clone()), ..span.clone() });
-                self.unseen.retain(|key| page.entries.iter().all(|entry| entry.key != *key));
+                if self.bug == Bug::NotCounted && self.agents[agent].machine.view().phase == Phase::Counting {
+                    page.entries.clear();
+                    page.more = false;
+                }
                 self.bug.leases_of(&mut page, &self.source, &self.config);
                 Event::TargetPage(*number, page)
             }
             Command::CheckGap { number, from, through } => {
-                Event::GapChecked(*number, self.check_gap(*from, *through))
+                Event::GapChecked(*number, self.target.check_gap(&keyspace(&self.config), *from, *through))
             }
             Command::Lease(request) => Event::Lease(self.lease(request), None),
             Command::CountTarget => Event::TargetCount(self.target.keys.len() as u64),
@@ -521,25 +532,6 @@ impl Pair {
             self.touched += 1;
             self.target.write(vec![Change { key: claims_key(), value: Some(stored.value), lease: 0 }]);
         }
-    }
-
-    /// Mirrored keys that changed without a checkpoint.
-    fn check_gap(&self, from: i64, through: i64) -> GapCheck {
-        let keyspace = keyspace(&self.config);
-        let checkpoint = MirrorId::new("default").unwrap().key("checkpoint");
-        let mut gap = GapCheck::default();
-        for revision in from..=through {
-            let changes = self.target.history.get(usize::try_from(revision).unwrap());
-            let changes = changes.filter(|changes| changes.iter().all(|change| change.key != checkpoint));
-            for change in changes.into_iter().flatten() {
-                if let Fate::Mirrored(_) = keyspace.of_target(&change.key) {
-                    gap.writes += 1;
-                    gap.first.get_or_insert(revision);
-                    gap.keys.push(change.key.clone());
-                }
-            }
-        }
-        gap
     }
 
     /// Executes a request about leases.
@@ -587,18 +579,6 @@ impl Pair {
             self.ended += 1;
         }
         self.deliver(agent, Event::Tick);
-    }
-
-    fn own(&self) -> OwnKeys {
-        let id = MirrorId::new("default").unwrap();
-        OwnKeys {
-            cluster: self.target.identity.cluster.0,
-            revision: self.target.revision,
-            owner: self.target.stored(&id.key("owner")),
-            checkpoint: self.target.stored(&id.key("checkpoint")),
-            site: self.target.stored(&id.key("site")),
-            claims: self.target.stored(&claims_key()),
-        }
     }
 
     /// Executes an agent's transaction on the target, and checks the result.
@@ -692,12 +672,12 @@ fn shown(nodes: &[Node]) -> String {
     shown.collect()
 }
 
-/// Keys that are put only if they do not exist.
+/// Keys that are put only if they are as they were read.
 fn added(transaction: &Transaction, nested: bool) -> Vec<Vec<u8>> {
     let absent = |guard: &Guard| match guard {
         Guard::Vacant(..) => true,
-        Guard::Created(_, revision) => *revision == 0,
-        Guard::Value(..) | Guard::Modified(..) => false,
+        Guard::Modified(..) => true,
+        Guard::Value(..) | Guard::Created(..) => false,
     };
     let adds = nested || transaction.when.iter().any(absent);
     let keys = transaction.then.iter().map(|node| match node {

@@ -66,8 +66,9 @@ pub(super) enum Action {
     Promote(OfTarget),
     /// Show the checkpoint in the target: the source's revision up to which all changes are copied.
     Checkpoint(OfTarget),
-    /// List the changes that only the old site has, if it came back after this target was promoted.
-    Lost(OfTarget),
+    /// Print the values that approvals have discarded at a site. Also list the changes that only the other site has, if that came
+    /// back after this one was promoted.
+    Lost(Lost),
     /// Remove the claim of a deleted mirror on keys of the target. An agent of that mirror that still runs ends. Its copies
     /// of keys with a lease expire in a minute.
     Release(OfTarget),
@@ -86,6 +87,18 @@ pub(super) struct Unfence {
     /// Name of the mirror inside etcd.
     #[arg(long, value_name = "NAME", default_value = "default")]
     pub(super) id: String,
+    #[command(flatten)]
+    pub(super) connection: connect::Options,
+}
+
+#[derive(clap::Args, Debug)]
+#[command(mut_arg("target", |flag| flag.required(false).required_unless_present("cluster")))]
+pub(super) struct Lost {
+    /// Name of the site's EtcdCluster, in place of --target.
+    #[arg(value_name = "NAME", value_parser = crate::object_name::parse_cluster)]
+    pub(super) cluster: Option<String>,
+    #[command(flatten)]
+    pub(super) of: OfTarget,
     #[command(flatten)]
     pub(super) connection: connect::Options,
 }
@@ -218,7 +231,7 @@ pub(super) struct Follow {
     /// --config, also check the file.
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Only compare both sides at the checkpoint; the mirror may run meanwhile.
+    /// Only compare the target as it is now with the source at the checkpoint; the mirror may run meanwhile.
     #[arg(long, conflicts_with_all = ["once", "dry_run", "resync"])]
     pub(super) verify: bool,
     /// Scan both sides once. Some messages show a PLAN: its value approves changes that need approval.
@@ -277,7 +290,7 @@ enum ForeignWritesFlag {
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
 enum InitialSync {
-    /// Stop with the number of differences.
+    /// Stop with a plan.
     Fail,
     /// Overwrite them.
     Overwrite,
@@ -360,6 +373,7 @@ impl Follow {
             active: None,
             repair: matches!(self.foreign_writes, ForeignWritesFlag::Repair),
             observed: false,
+            shares_cluster_id: false,
         };
         let pace = Pace { keys: self.keys_per_second, bytes: self.bytes_per_second };
         let source = check_access("--source", self.source.access())?;

@@ -163,7 +163,7 @@ async fn run_engine(
     let Ended::Stopped(stop) = ended.map_err(|error| Problem::Usage(error.to_string()))? else {
         return Ok(Exit::Done);
     };
-    if matches!(stop, Stop::Done | Stop::Counted { .. }) {
+    if matches!(stop, Stop::Done | Stop::Counted(_)) {
         tokio::select! {
             () = Box::pin(report_ignored(&request)) => {}
             () = termination_signal()? => {}
@@ -289,13 +289,13 @@ fn print_result(verdict: &quorate_mirror::verify::VerifyResult) -> anyhow::Resul
 fn report_stop(stop: &Stop, message: &str) -> Exit {
     let code = match stop {
         Stop::Done => return Exit::Done,
-        Stop::Counted { counts, .. } => {
-            let are_equal = counts.missing + counts.differing + counts.extra == 0;
+        Stop::Counted(plan) => {
+            let are_equal = plan.adds + plan.overwrites + plan.deletes == 0;
             terminal::print_error(message);
             return if are_equal { Exit::Done } else { Exit::Degraded };
         }
         Stop::SameCluster(_) | Stop::EndpointsDisagree(_) => 3,
-        Stop::TargetDiffers(_) => 10,
+        Stop::TargetDiffers { .. } => 10,
         Stop::SourceChanged { .. } | Stop::SourceRewound { .. } => 11,
         Stop::PruneGuard { .. } => 12,
         Stop::Fenced => 13,

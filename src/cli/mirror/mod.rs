@@ -1,6 +1,7 @@
 //! `mirror`: copies a keyspace of one etcd exactly to another, on any host and without Kubernetes.
 
 mod arguments;
+mod cluster_access;
 mod follow;
 mod target;
 mod unfence;
@@ -26,7 +27,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     match arguments.action {
         Some(Action::Promote(of)) => target::promote_target(of).await,
         Some(Action::Checkpoint(of)) => target::show_checkpoint(of).await,
-        Some(Action::Lost(of)) => target::show_lost_writes(of).await,
+        Some(Action::Lost(lost)) => target::show_lost(lost).await,
         Some(Action::Release(of)) => target::release_target(of).await,
         Some(Action::Unfence(of)) => unfence::execute(of).await,
         Some(Action::EtcdMirror(verb)) => etcdmirror::execute(verb).await,

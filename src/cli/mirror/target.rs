@@ -3,12 +3,16 @@
 use quorate_mirror::client::connect::{Access, reach};
 use quorate_mirror::client::target::read_own;
 use quorate_mirror::config::MirrorId;
+use quorate_mirror::discarded::{self, SavedValue};
 use quorate_mirror::release;
 use quorate_mirror::store::checkpoint::{Checkpoint, Position};
+use quorate_mirror::store::saved;
 use quorate_mirror::switchover::lost_writes::Lost;
 use quorate_mirror::switchover::promote;
+use quorate_mirror::text::shown;
 
-use super::arguments::{OfTarget, mirror_id};
+use super::arguments::{self, OfTarget, mirror_id};
+use super::cluster_access::ClusterAccess;
 use crate::exit::Exit;
 use crate::problem::Problem;
 use crate::terminal;
@@ -90,23 +94,32 @@ pub(super) async fn expire_copies(target: &Access, id: &MirrorId) -> anyhow::Res
     Ok(Exit::Done)
 }
 
-pub(super) async fn show_lost_writes(of: OfTarget) -> anyhow::Result<Exit> {
-    let id = mirror_id(&of.id)?;
-    let access = of.target.access()?;
-    let client = reach(&access).await?;
-    let answer = client.kv_client().get(id.key("lost"), None).await.map_err(|error| {
-        Problem::Other(format!(
-            "the target does not answer: {}",
-            quorate_client::error::error_message(&error)
-        ))
-    })?;
-    let Some(kv) = answer.kvs().first() else {
-        terminal::print("there is no list: no site has come back since this one was promoted\n")?;
-        return Ok(Exit::Done);
-    };
-    let lost = Lost::parse(kv.value())
-        .map_err(|problem| Problem::Other(format!("the list of lost changes is invalid: {problem}")))?;
-    terminal::print(&format_keys(&lost))?;
+/// Prints the list of a returned site's changes, and the values that approved scans have discarded.
+pub(super) async fn show_lost(arguments: arguments::Lost) -> anyhow::Result<Exit> {
+    let id = mirror_id(&arguments.of.id)?;
+    match &arguments.cluster {
+        Some(cluster) => {
+            print_lost(&ClusterAccess::open(&arguments.connection, cluster).await?.root, &id).await
+        }
+        None => print_lost(&arguments.of.target.access()?, &id).await,
+    }
+}
+
+async fn print_lost(access: &Access, id: &MirrorId) -> anyhow::Result<Exit> {
+    let (list, saved) = discarded::read(access, id).await?;
+    match &list {
+        Some(lost) => terminal::print(&format_keys(lost))?,
+        None => terminal::print("there is no list: no site has come back since this one was promoted\n")?,
+    }
+    for SavedValue { key, revision, value } in &saved {
+        terminal::print(&format!("saved {} (revision {revision}) = {}\n", shown(key), shown(value)))?;
+    }
+    if !saved.is_empty() {
+        terminal::print(&format!(
+            "Special bytes are written as %XX. The values stay until you delete them: etcdctl del --prefix {}\n",
+            shown(&saved::prefix(id))
+        ))?;
+    }
     Ok(Exit::Done)
 }
 

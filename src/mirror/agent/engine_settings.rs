@@ -43,6 +43,7 @@ pub fn run_request(config: &AgentConfig, resync: bool) -> Result<RunRequest, Pro
             active: Some(source.name.clone()),
             repair: config.foreign_writes == ForeignWrites::Repair,
             observed: config.site.is_some(),
+            shares_cluster_id: false,
         },
         source: access(source),
         target: access(target),

@@ -240,7 +240,7 @@ fn find_problem(
         return Some(Finding::Switching(problem(reason, message)));
     }
     let declared_keys = declared_keys?;
-    follower.checkpoint.as_ref().filter(|stored| stored.config != *declared_keys && follower.sight.records().is_some()).map(|_| {
+    follower.checkpoint.as_ref().filter(|stored| !stored.config.is(declared_keys) && follower.sight.records().is_some()).map(|_| {
         Finding::OtherAgentLate(incomplete(format!(
             "The declaration at {other} copies other keys than this one would after a switch. Use the same mappings, ignore, \
              ignoreSite and leases in both."

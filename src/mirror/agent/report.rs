@@ -10,17 +10,17 @@ use super::duty::{Situation, Verdict};
 use super::engine_settings::sites;
 use super::sites::Reading;
 use super::status::{
-    AgentPhase, AgentStatus, Counters, Problem, ProblemReason, Readiness, Resync, ScanProgress, SiteSeen,
-    Switch, Verification, WaitingPlan,
+    AgentPhase, AgentStatus, Counters, Leftovers, Problem, ProblemReason, Readiness, Resync, ScanProgress,
+    SiteSeen, Switch, Verification, WaitingPlan,
 };
 use crate::client::denial::Denial;
 use crate::engine::machine::{Phase, Resynced, View};
+use crate::engine::plan::{describe, describe_saving, name_keys};
 use crate::engine::resync::Counts;
 use crate::run::{Report, Trouble};
 use crate::stop::Stop;
 use crate::store::checkpoint::SiteRole;
 use crate::switchover::revisions::MARGIN;
-use crate::text::shown;
 
 /// How long a side may be silent before it is reported: a leader election or a member's restart takes this long.
 const SILENCE_BEFORE_REPORT: Duration = Duration::from_secs(5);
@@ -157,6 +157,7 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
         problem: overriding_problem
             .or(problem)
             .or_else(|| known.notice.clone())
+            .or_else(|| waiting_plan_problem(config, report))
             .or_else(|| foreign_writes_problem(config, report)),
         active: known.recorded.clone(),
         switch: known.switch.clone(),
@@ -164,7 +165,10 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
         initial_sync_done: known.synced,
         verification: known.verification.clone(),
         last_resync: known.resync.as_ref().map(|(_, resync)| resync.clone()),
-        plan: known.plan.clone().or_else(|| report.stopped.as_ref().and_then(waiting_plan)),
+        plan: known
+            .plan
+            .clone()
+            .or_else(|| report.stopped.as_ref().and_then(Stop::plan).or(report.waiting_plan()).cloned()),
         sites: observed_sites(config, report, known),
         observes: known.observes.is_some(),
         withdrawn: is_read && situation.is_withdrawn(),
@@ -268,6 +272,9 @@ fn fill_numbers(status: &mut AgentStatus, config: &AgentConfig, report: &Report,
     status.source_revision = if_positive(view.head);
     status.lag_revisions = if_positive(view.revision).map(|revision| (view.head - revision).max(0));
     status.lag_seconds = Some(report.lag_seconds);
+    status.lag_is_unknown = report.lag.is_none();
+    status.leftovers =
+        view.leftovers.as_ref().map(|plan| Leftovers { keys: plan.deletes, hash: plan.hash.clone() });
     status.history_margin = report.history_margin();
     let Counts { equal, missing, differing, .. } = view.counts;
     let done = equal + missing + differing;
@@ -371,6 +378,35 @@ fn follower_name(config: &AgentConfig) -> &str {
     config.other(&config.active)
 }
 
+/// Some keys wait for an approval. The mirror copies all others.
+fn waiting_plan_problem(config: &AgentConfig, report: &Report) -> Option<Problem> {
+    let plan = report.waiting_plan()?;
+    let follower = follower_name(config);
+    let (cause, alternative) = if report.refused_edit.is_some() {
+        (
+            format!(
+                "The edit adds keys in which {follower} differs from {}, so only the former keys are copied",
+                config.active
+            ),
+            "Add an ignore pattern for the keys that are to stay",
+        )
+    } else {
+        (
+            format!(
+                "Other clients have written keys at {follower} that a scan has left as they are; all other keys are copied"
+            ),
+            "Put the values that you need at the active site, and request a resync",
+        )
+    };
+    let message = format!(
+        "{cause}. A scan would {}{}. {alternative}; or approve: {}.",
+        describe(plan),
+        describe_saving(plan),
+        describe_approval(config)
+    );
+    Some(Problem { reason: ProblemReason::TargetDiffers, message })
+}
+
 /// Another client writes keys that only the mirror may write. The mirror continues.
 fn foreign_writes_problem(config: &AgentConfig, report: &Report) -> Option<Problem> {
     let unrepaired = &report.view.as_ref()?.foreign;
@@ -378,11 +414,11 @@ fn foreign_writes_problem(config: &AgentConfig, report: &Report) -> Option<Probl
         return None;
     }
     let (_, target) = sites(config).ok()?;
-    let keys: Vec<String> = unrepaired.keys.iter().map(|key| shown(key)).collect();
+
     let advice = match config.foreign_writes {
         ForeignWrites::Report => {
-            "They stay until the source changes the same keys. Find the writer, then request a resync, or set \
-             foreignWrites: Repair"
+            "They stay until the source changes the same keys. Find the writer, then request a resync: it \
+             restores deleted keys, and shows a plan for the others"
         }
         ForeignWrites::Repair => {
             "A scan restores the source's values, at most once a minute. Find the writer"
@@ -393,7 +429,7 @@ fn foreign_writes_problem(config: &AgentConfig, report: &Report) -> Option<Probl
         message: format!(
             "Another client has written to mirrored keys of {}, which only this mirror may write, among them {}. {advice}.",
             target.name,
-            keys.join(", ")
+            unrepaired.keys.join(", ")
         ),
     })
 }
@@ -412,7 +448,7 @@ fn denied_reason(denial: Option<Denial>) -> Option<ProblemReason> {
 /// The API's reason for an engine's stop.
 pub fn reason(stop: &Stop) -> ProblemReason {
     match stop {
-        Stop::Fenced | Stop::Done | Stop::Counted { .. } => ProblemReason::AnotherAgent,
+        Stop::Fenced | Stop::Done | Stop::Counted(_) => ProblemReason::AnotherAgent,
         Stop::Promoted | Stop::Site(_) => ProblemReason::ActiveMismatch,
         Stop::SameCluster(_) => ProblemReason::SameCluster,
         Stop::Claimed { .. } => ProblemReason::ClaimOverlaps,
@@ -420,7 +456,7 @@ pub fn reason(stop: &Stop) -> ProblemReason {
         Stop::Unreadable { .. } | Stop::CheckpointLost | Stop::CheckpointChanged => {
             ProblemReason::CheckpointDamaged
         }
-        Stop::TargetDiffers(_) => ProblemReason::TargetDiffers,
+        Stop::TargetDiffers { .. } => ProblemReason::TargetDiffers,
         Stop::SourceChanged { .. } => ProblemReason::SourceChanged,
         Stop::SourceRewound { .. } => ProblemReason::SourceRewound,
         Stop::PruneGuard { .. } => ProblemReason::PruneRefused,
@@ -448,12 +484,16 @@ pub(super) fn describe_approval(config: &AgentConfig) -> String {
 pub fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
     let follower = follower_name(config);
     match stop {
-        Stop::TargetDiffers(Counts { missing, differing, extra, .. }) => format!(
-            "{follower} differs from {} (keys with other values: {differing}, only in {follower}: {extra}, missing there: \
-             {missing}). Nothing was changed. Check that active names the right site; then allow it with {} (other \
-             values) and prune: true (keys that only {follower} has).",
+        Stop::TargetDiffers { plan, .. } => format!(
+            "{follower} differs from {} (keys with other values: {}, only in {follower}: {}, missing there: {}): {}. \
+             Nothing was changed{}. Check that active names the right site; then approve: {}.",
             config.active,
-            if config.is_in_kubernetes() { "initialSync: Overwrite" } else { "overwrite: true" }
+            plan.overwrites,
+            plan.deletes,
+            plan.adds,
+            name_keys(plan),
+            describe_saving(plan),
+            describe_approval(config)
         ),
         Stop::Site(why) => format!(
             "{why}. The setting active is {}, but etcd's own records decide. Nothing is copied.",
@@ -468,7 +508,7 @@ pub fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
             format!("{}. If that is meant: {}.", stop.description(), describe_approval(config))
         }
         Stop::Done
-        | Stop::Counted { .. }
+        | Stop::Counted(_)
         | Stop::Fenced
         | Stop::SameCluster(_)
         | Stop::Claimed { .. }
@@ -484,40 +524,6 @@ pub fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
         | Stop::RoleTooNarrow(_)
         | Stop::EndpointsDisagree(_)
         | Stop::Agent(_) => stop.to_string(),
-    }
-}
-
-fn waiting_plan(stop: &Stop) -> Option<WaitingPlan> {
-    match stop {
-        Stop::SourceChanged { counts, plan, .. }
-        | Stop::SourceRewound { counts, plan, .. }
-        | Stop::PruneGuard { counts, plan, .. } => Some(WaitingPlan {
-            hash: plan.clone(),
-            adds: counts.missing,
-            overwrites: counts.differing,
-            deletes: counts.extra,
-            keys: Vec::new(),
-        }),
-        Stop::Done
-        | Stop::Counted { .. }
-        | Stop::Fenced
-        | Stop::Promoted
-        | Stop::Site(_)
-        | Stop::SameCluster(_)
-        | Stop::Claimed { .. }
-        | Stop::ReplicationLoop(_)
-        | Stop::Unreadable { .. }
-        | Stop::CheckpointLost
-        | Stop::CheckpointChanged
-        | Stop::TargetDiffers(_)
-        | Stop::ValueTooLarge { .. }
-        | Stop::Nameless(_)
-        | Stop::TooFewOperations
-        | Stop::TooManyLeases(_)
-        | Stop::Denied(..)
-        | Stop::RoleTooNarrow(_)
-        | Stop::EndpointsDisagree(_)
-        | Stop::Agent(_) => None,
     }
 }
 
@@ -593,14 +599,11 @@ mod tests {
             let report = Report { stopped: Some(stop), ..Report::default() };
             status(&config, &report, &AgentFacts::default(), Instant::now()).problem.unwrap().message
         };
-        let counts = Counts::default();
-        for (stop, of_host, of_kubernetes) in [
-            (Stop::TargetDiffers(counts), "overwrite: true", "initialSync: Overwrite"),
-            (
-                Stop::PruneGuard { counts, deleted: 0, plan: String::new() },
-                "requests: {resync: HASH}",
-                "kubectl quorate mirror resync dc --approve",
-            ),
+        let of_host = "requests: {resync: HASH}";
+        let of_kubernetes = "kubectl quorate mirror resync dc --approve";
+        for stop in [
+            Stop::TargetDiffers { plan: WaitingPlan::default(), former: None },
+            Stop::PruneGuard { deleted: 0, plan: WaitingPlan::default() },
         ] {
             let host = reported("", stop.clone());
             let kubernetes = reported("dc", stop);
@@ -611,22 +614,11 @@ mod tests {
 
     #[test]
     fn a_problem_that_needs_approval_has_a_plan_and_names_no_flags() {
-        let counts = Counts { equal: 1, missing: 2, differing: 3, extra: 4 };
-        let stop = Stop::SourceChanged {
-            stored: ClusterId(1),
-            seen: ClusterId(2),
-            counts,
-            plan: "0123456789ab".to_owned(),
-        };
+        let keys = vec!["/a".to_owned()];
+        let plan = WaitingPlan { hash: "0123456789ab".to_owned(), adds: 2, overwrites: 3, deletes: 4, keys };
+        let stop = Stop::SourceChanged { stored: ClusterId(1), seen: ClusterId(2), plan: plan.clone() };
         let report = Report { stopped: Some(stop), ..Report::default() };
         let status = status(&config(), &report, &AgentFacts::default(), Instant::now());
-        let plan = WaitingPlan {
-            hash: "0123456789ab".to_owned(),
-            adds: 2,
-            overwrites: 3,
-            deletes: 4,
-            keys: Vec::new(),
-        };
         assert_eq!(status.plan, Some(plan));
         let problem = status.problem.unwrap();
         assert_eq!(problem.reason, ProblemReason::SourceChanged);

@@ -232,7 +232,8 @@ impl Agent {
     /// Clears the engine's report except for the lag, since the target has not become any newer.
     fn forget_report(&self) {
         let mut report = self.shared_report.read();
-        *report = Report { lag_seconds: report.lag_seconds, ..Report::default() };
+        *report =
+            Report { lag_seconds: report.lag_seconds, copied_at: report.copied_at, ..Report::default() };
     }
 
     /// Copies nothing until the future is dropped. The reported lag grows meanwhile.

@@ -93,8 +93,12 @@ pub(crate) async fn read_heads(
     let read = with_deadline(source.kv_client().get(key, Some(options))).await.ok()?;
     let own = with_deadline(read_own(&target, id)).await.ok()?;
     let owner = own.owner.as_ref().and_then(|stored| Owner::parse(&stored.value).ok());
-    let own_key_is_newest =
-        own.owner.iter().chain(&own.checkpoint).any(|stored| stored.modified == own.revision);
+    let own_key_is_newest = own
+        .owner
+        .iter()
+        .chain(&own.checkpoint)
+        .chain(&own.ledger)
+        .any(|stored| stored.modified == own.revision);
     let header = read.header()?;
     Some(Heads {
         source: (header.cluster_id(), header.revision()),

@@ -24,7 +24,7 @@ use tokio::sync::OnceCell;
 use super::denial::Denial;
 use super::discover;
 use super::error::{ErrorKind, RequestError};
-use crate::keyspace::OWN_KEYS;
+use crate::keyspace::Span;
 
 /// How long the TCP and TLS handshakes and the login may take together.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
@@ -169,7 +169,9 @@ async fn first_reached(
 async fn connect_with_quorum(access: &Access, member: &Member) -> Result<Reached, RequestError> {
     let client = log_in(access, member).await?;
     let mut kv = client.kv_client();
-    let read = kv.get(OWN_KEYS, Some(GetOptions::new().with_prefix().with_count_only()));
+    let records = Span::of_records();
+    let options = GetOptions::new().with_range(records.range_end()).with_count_only();
+    let read = kv.get(records.start, Some(options));
     match tokio::time::timeout(CONNECT_DEADLINE, read).await {
         Ok(Ok(read)) => Ok(Reached { client, is_blank: read.count() == 0 }),
         // etcd checks permissions after the quorum read, so this error proves the quorum.

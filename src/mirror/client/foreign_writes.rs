@@ -12,7 +12,7 @@ use super::quirks::progress_is_exact;
 use super::wire::WATCH_BYTES;
 use crate::config::MirrorId;
 use crate::engine::assembler::STREAM;
-use crate::engine::machine::{GapCheck, MAX_NAMED_KEYS};
+use crate::engine::machine::GapCheck;
 use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
 
 /// Interval of progress requests: etcd answers them only while all watchers are up to date.
@@ -96,11 +96,10 @@ fn classify_changes(mut changes: Changes, own_revisions: &[i64]) -> GapCheck {
     for revision in own_revisions {
         changes.remove(revision);
     }
-    let names = changes.values().take(MAX_NAMED_KEYS).map(|(_, key)| key.clone());
+
     GapCheck {
         writes: changes.values().map(|(count, _)| count).sum(),
-        first: changes.keys().next().copied(),
-        keys: names.collect(),
+        revisions: changes.into_iter().map(|(revision, (_, key))| (revision, key)).collect(),
         ..GapCheck::default()
     }
 }
@@ -117,8 +116,7 @@ mod tests {
             gap,
             GapCheck {
                 writes: 4,
-                first: Some(5),
-                keys: vec![b"b".to_vec(), b"c".to_vec()],
+                revisions: vec![(5, b"b".to_vec()), (7, b"c".to_vec())],
                 ..GapCheck::default()
             }
         );

@@ -7,6 +7,7 @@ pub(crate) mod denial;
 pub mod discover;
 pub(crate) mod error;
 pub(crate) mod foreign_writes;
+pub(crate) mod identity;
 pub(crate) mod keys;
 pub(crate) mod leases;
 pub(crate) mod quirks;

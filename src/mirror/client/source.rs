@@ -134,7 +134,9 @@ impl Source {
         self.spawn(async move {
             match context.page(span, keys).await {
                 Ok(page) => (Event::SourcePage(number, page), None),
-                Err(problem) if problem.needs_smaller_page() => (Event::SourcePageTooLarge(number), None),
+                Err(problem) if problem.needs_smaller_page() => {
+                    (Event::SourcePageTooLarge(number), Some(problem))
+                }
                 Err(problem) => (Event::SourceDisconnected, Some(problem)),
             }
         });

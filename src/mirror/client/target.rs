@@ -212,11 +212,27 @@ pub(crate) async fn count_keys(client: &Client, span: Span) -> Result<u64, Error
 
 /// Reads the mirror's own keys at one revision.
 pub async fn read_own(client: &Client, id: &MirrorId) -> Result<OwnKeys, Error> {
-    let keys = [id.key("owner"), id.key("checkpoint"), id.key("site"), claims_key()];
+    let keys = [
+        id.key("owner"),
+        id.key("checkpoint"),
+        id.key("site"),
+        claims_key(),
+        id.key("configs"),
+        id.key("ledger"),
+    ];
     let Keys { cluster, revision, values } = read_keys(&client.kv_client(), &keys).await?;
     let mut values = values.into_iter();
     let mut next = || values.next().flatten();
-    Ok(OwnKeys { cluster, revision, owner: next(), checkpoint: next(), site: next(), claims: next() })
+    Ok(OwnKeys {
+        cluster,
+        revision,
+        owner: next(),
+        checkpoint: next(),
+        site: next(),
+        claims: next(),
+        configs: next(),
+        ledger: next(),
+    })
 }
 
 /// The event for a request without an answer.

@@ -3,7 +3,7 @@
 //! A batch keeps only the last change of each key: etcd refuses a transaction that puts a key twice, and applies a put
 //! and a delete of the same key in an order of its own. So each revision of the target equals one of the source.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 
 use super::transaction::{Op, capacity};
 use crate::config::{LeasePolicy, Limits};
@@ -68,17 +68,11 @@ impl Revision {
     }
 }
 
-/// The last change of each key, in the order of target keys.
+/// The last change of each key, in the order in which the source made these changes.
 fn last_of_each(mut ops: Vec<Op>) -> Vec<Op> {
-    // The sort is stable, so changes of the same key stay in order.
-    ops.sort_by(|one, other| one.key().cmp(other.key()));
-    ops.dedup_by(|later, kept| {
-        let same = later.key() == kept.key();
-        if same {
-            std::mem::swap(later, kept);
-        }
-        same
-    });
+    let mut seen = HashSet::with_capacity(ops.len());
+    let mut is_last: Vec<bool> = ops.iter().rev().map(|op| seen.insert(op.key())).collect();
+    ops.retain(|_| is_last.pop().unwrap_or(true));
     ops
 }
 
@@ -129,7 +123,8 @@ fn make_space(ops: &mut Vec<Op>, more: usize, max_operations: usize) -> bool {
 
 /// A part of a revision that is too large for one transaction. Changes are sorted by key, so that a count identifies the
 /// ones that are done.
-fn partial_batch(revision: i64, ops: Vec<Op>, offset: usize, limits: &Limits) -> Batch {
+fn partial_batch(revision: i64, mut ops: Vec<Op>, offset: usize, limits: &Limits) -> Batch {
+    ops.sort_by(|one, other| one.key().cmp(other.key()));
     let max_operations = limits.stream_operations.min(capacity(limits.level, false));
     let mut size = 0;
     let mut rest = ops.into_iter().skip(offset).peekable();
@@ -149,11 +144,11 @@ fn partial_batch(revision: i64, ops: Vec<Op>, offset: usize, limits: &Limits) ->
 pub fn fitting<'a>(ops: impl Iterator<Item = &'a Op>, limits: &Limits) -> usize {
     let mut count = 0;
     let mut size = 0;
-    let mut adding = false;
+    let mut is_conditional = false;
     for op in ops {
         size += op.bytes();
-        adding |= matches!(op, Op::Add { .. });
-        let max_operations = limits.scan_operations.min(capacity(limits.level, adding));
+        is_conditional |= op.is_conditional();
+        let max_operations = limits.scan_operations.min(capacity(limits.level, is_conditional));
         if count > 0 && (count + 1 > max_operations || size > limits.bytes) {
             break;
         }
@@ -200,7 +195,7 @@ mod tests {
                 format!("{}={}", String::from_utf8_lossy(key), String::from_utf8_lossy(value))
             }
             Op::Delete(key) => format!("-{}", String::from_utf8_lossy(key)),
-            Op::Add { key, .. } => format!("+{}", String::from_utf8_lossy(key)),
+            Op::IfUnchanged(..) => unreachable!("only a scan has conditions"),
         });
         (shown.collect(), batch.done, batch.revision, batch.offset)
     }
@@ -213,7 +208,7 @@ mod tests {
             (9, vec![put("a", "2")]),
         ]);
         let (ops, done, revision, offset) = gathered(&waiting, 0, Limits::default());
-        assert_eq!((ops.join(" ").as_str(), done, revision, offset), ("a=2 -b", 3, 9, 0));
+        assert_eq!((ops.join(" ").as_str(), done, revision, offset), ("-b a=2", 3, 9, 0));
     }
 
     #[test]
@@ -225,7 +220,7 @@ mod tests {
         let mut others = many[..7].to_vec();
         others.extend(["c", "b", "d", "e"].map(|key| (100, vec![put(key, "1")])));
         let (ops, done, ..) = gathered(&waiting(&others), 0, limits);
-        assert_eq!((ops.join(" ").as_str(), done), ("a=6 b=1 c=1 d=1", 10));
+        assert_eq!((ops.join(" ").as_str(), done), ("a=6 c=1 b=1 d=1", 10));
     }
 
     #[test]

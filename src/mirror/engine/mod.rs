@@ -5,6 +5,7 @@ pub mod batch;
 pub(crate) mod lag;
 pub mod machine;
 pub mod pace;
+pub mod plan;
 pub mod ranges;
 pub mod resync;
 pub mod transaction;

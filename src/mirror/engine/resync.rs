@@ -1,8 +1,4 @@
-//! Compares a page of both sides, and decides what may be done about each difference.
-//!
-//! Pages are compared in the order of source keys. Target keys that the mirror wrote before are made equal to the
-//! source. For other target keys, a missing one is added if it is still missing at that time, and any other difference
-//! needs permission.
+//! Compares a page of both sides, in the order of source keys, and knows which keys of the target belong to the mirror.
 
 use std::collections::BTreeSet;
 
@@ -10,9 +6,10 @@ use quorate_report::mirror::leases::HoldingLeases;
 
 use super::batch::KeyChange;
 use super::transaction::Op;
-use crate::config::{Config, InitialSyncPolicy, LeasePolicy};
-use crate::keyspace::{Fate, InvalidKeyspace, Keyspace};
-use crate::store::checkpoint::{Area, Scan};
+use crate::config::{Config, LeasePolicy};
+use crate::keyspace::{Fate, Keyspace};
+use crate::store::checkpoint::{Area, Checkpoint, Unreadable};
+use crate::store::configs::Configs;
 
 /// A key in a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +56,8 @@ pub struct Differing {
     pub difference: Difference,
     /// Revision of the key's last change in the target; 0 if it does not exist there.
     pub modified: i64,
+    /// The key's value in the target; empty if it does not exist there.
+    pub held: Vec<u8>,
 }
 
 /// Number of keys by result of the comparison.
@@ -130,13 +129,13 @@ pub fn compare(
         match order {
             std::cmp::Ordering::Less => {
                 if let Some((entry, name)) = next_source.take() {
-                    compared.push(entry.key.clone(), name, Difference::Missing(entry.clone()), 0);
+                    compared.push(entry.key.clone(), name, Difference::Missing(entry.clone()), None);
                 }
                 next_source = next_copied(&mut source, leases);
             }
             std::cmp::Ordering::Greater => {
                 if let Some((entry, name)) = next_target.take() {
-                    compared.push(name, entry.key.clone(), Difference::Extra, entry.modified);
+                    compared.push(name, entry.key.clone(), Difference::Extra, Some(entry));
                 }
                 next_target = target.next();
             }
@@ -147,7 +146,7 @@ pub fn compare(
                         compared.record_lease(leases, other.lease);
                     } else {
                         let difference = Difference::Differing(entry.clone());
-                        compared.push(entry.key.clone(), name, difference, other.modified);
+                        compared.push(entry.key.clone(), name, difference, Some(other));
                     }
                 }
                 next_source = next_copied(&mut source, leases);
@@ -176,8 +175,10 @@ impl Compared {
         }
     }
 
-    fn push(&mut self, key: Vec<u8>, target: Vec<u8>, difference: Difference, modified: i64) {
-        self.differing.push(Differing { key, target, difference, modified });
+    fn push(&mut self, key: Vec<u8>, target: Vec<u8>, difference: Difference, in_target: Option<&PageEntry>) {
+        let modified = in_target.map_or(0, |entry| entry.modified);
+        let held = in_target.map(|entry| entry.value.clone()).unwrap_or_default();
+        self.differing.push(Differing { key, target, difference, modified, held });
     }
 }
 
@@ -205,69 +206,71 @@ fn next_copied<'a>(
     source.find(|(entry, _)| entry.lease == 0 || leases != LeasePolicy::Skip)
 }
 
-/// The parts of the target that the mirror has written, with compiled patterns.
-#[derive(Clone, Debug)]
+/// The parts of the target that belong to the mirror according to a checkpoint.
+#[derive(Clone, Debug, Default)]
 pub struct Owned {
-    areas: Vec<(Keyspace, Option<Vec<u8>>)>,
-    /// Target revisions of the scan's own transactions.
+    areas: Vec<OwnedArea>,
+    /// Target revisions in which a scan has added keys outside the areas.
     written: Vec<i64>,
 }
 
+#[derive(Clone, Debug)]
+struct OwnedArea {
+    config: Config,
+    keyspace: Keyspace,
+    /// End of the area, as a source key.
+    below: Option<Vec<u8>>,
+}
+
 impl Owned {
-    /// Compiles the areas of a scan.
-    pub fn new(scan: &Scan) -> Result<Self, InvalidKeyspace> {
-        let compiled = scan.owned.iter().map(|area| Ok((area.config.keyspace()?, area.below.clone())));
-        Ok(Self { areas: compiled.collect::<Result<_, _>>()?, written: scan.written.clone() })
+    /// `modified` is the revision at which the checkpoint was written.
+    pub fn of(checkpoint: &Checkpoint, modified: i64, configs: &Configs) -> Result<Self, Unreadable> {
+        let mut owned = Self::default();
+        let area_below = |below| Area { config: checkpoint.config.clone(), below };
+        let mut areas = vec![area_below(None)];
+        if let Some(scan) = checkpoint.position.scan() {
+            areas.clone_from(&scan.owned);
+            areas.extend(scan.cursor.clone().map(|cursor| area_below(Some(cursor))));
+            owned.written = scan.written.iter().copied().chain([modified]).collect();
+        }
+        for Area { config, below } in areas {
+            let config = configs.get(&config)?.clone();
+            let keyspace = config.keyspace().map_err(|error| Unreadable::Form(error.to_string()))?;
+            owned.areas.push(OwnedArea { config, keyspace, below });
+        }
+        Ok(owned)
     }
 
-    /// Whether the mirror has written this target key, or has found it equal to the source.
+    /// Whether this target key, which was last changed at the revision `modified`, is in these parts.
     pub fn has(&self, target: &[u8], modified: i64) -> bool {
         self.written.contains(&modified)
-            || self.areas.iter().any(|(keyspace, below)| match keyspace.of_target(target) {
-                Fate::Mirrored(source) => below.as_ref().is_none_or(|below| source < *below),
+            || self.areas.iter().any(|area| match area.keyspace.of_target(target) {
+                Fate::Mirrored(source) => area.below.as_ref().is_none_or(|below| source < *below),
                 Fate::Ignored | Fate::OwnKey | Fate::Outside | Fate::Nameless => false,
             })
     }
-}
 
-/// The operation for a difference; `None` if it needs a permission that was not given.
-pub fn remedy(
-    differing: &Differing,
-    owned: &Owned,
-    policy: InitialSyncPolicy,
-    leases: LeasePolicy,
-) -> Option<Op> {
-    let key = differing.target.clone();
-    let is_owned = owned.has(&key, differing.modified);
-    match &differing.difference {
-        Difference::Missing(entry) if is_owned => Some(put_op(key, entry, leases)),
-        Difference::Missing(entry) => {
-            Some(Op::Add { key, value: entry.value.clone(), lease: leases.of(entry.lease) })
-        }
-        Difference::Differing(entry) => (is_owned || policy.overwrite).then(|| put_op(key, entry, leases)),
-        Difference::Extra => (is_owned || policy.prune).then_some(Op::Delete(key)),
+    /// The configurations all of whose keys belong to the mirror.
+    pub(crate) fn whole_configs(&self) -> impl Iterator<Item = &Config> {
+        self.areas.iter().filter(|area| area.below.is_none()).map(|area| &area.config)
     }
 }
 
-fn put_op(key: Vec<u8>, entry: &PageEntry, leases: LeasePolicy) -> Op {
-    Op::Put { key, value: entry.value.clone(), lease: leases.of(entry.lease) }
-}
-
-/// The areas that belong to the mirror when a scan begins: the earlier ones, and what the last scan has finished.
-pub(crate) fn owned_after(scan: &Scan, config: &Config) -> Vec<Area> {
-    let mut areas = scan.owned.clone();
-    let Some(cursor) = &scan.cursor else { return areas };
-    let same = areas.iter_mut().find(|area| area.config == *config);
-    match same {
-        Some(Area { below: None, .. }) => {}
-        Some(Area { below: Some(below), .. }) => {
-            if cursor > below {
-                below.clone_from(cursor);
+impl Differing {
+    /// The operation that makes the target's key equal to the source's.
+    pub(crate) fn remedy(self, leases: LeasePolicy) -> Op {
+        match self.difference {
+            Difference::Missing(entry) | Difference::Differing(entry) => {
+                Op::Put { key: self.target, value: entry.value, lease: leases.of(entry.lease) }
             }
+            Difference::Extra => Op::Delete(self.target),
         }
-        None => areas.push(Area { config: config.clone(), below: Some(cursor.clone()) }),
     }
-    areas
+
+    /// Whether the remedy discards a value of the target.
+    pub fn discards(&self) -> bool {
+        !matches!(self.difference, Difference::Missing(_))
+    }
 }
 
 /// The changes that a scan must write at `cursor`. Those of later keys will be in later pages.
@@ -325,60 +328,13 @@ mod tests {
     }
 
     #[test]
-    fn only_keys_of_the_mirror_are_changed_without_permission() {
-        let config = Config::whole();
-        let area = Area { config: config.clone(), below: Some(b"m".to_vec()) };
-        let scan = Scan { owned: vec![area], written: vec![77], ..Scan::new(1) };
-        let owned = Owned::new(&scan).unwrap();
-        let entry = PageEntry { key: b"k".to_vec(), value: b"v".to_vec(), lease: 0, modified: 1 };
-        let differing = |key: &str, difference: Difference| Differing {
-            key: key.into(),
-            target: key.into(),
-            difference,
-            modified: if key == "z" { 77 } else { 5 },
-        };
-        let ask = |key: &str, difference: Difference, policy: InitialSyncPolicy| {
-            remedy(&differing(key, difference), &owned, policy, LeasePolicy::Strip)
-        };
-        let careful = InitialSyncPolicy::default();
-        assert!(matches!(ask("k", Difference::Extra, careful), Some(Op::Delete(_))));
-        assert!(matches!(ask("k", Difference::Differing(entry.clone()), careful), Some(Op::Put { .. })));
-        assert!(matches!(ask("k", Difference::Missing(entry.clone()), careful), Some(Op::Put { .. })));
-        assert!(matches!(ask("x", Difference::Missing(entry.clone()), careful), Some(Op::Add { .. })));
-        assert!(
-            matches!(ask("z", Difference::Extra, careful), Some(Op::Delete(_))),
-            "written by the scan itself"
-        );
-        assert_eq!(ask("x", Difference::Extra, InitialSyncPolicy { overwrite: true, prune: false }), None);
-        assert_eq!(
-            ask(
-                "x",
-                Difference::Differing(entry.clone()),
-                InitialSyncPolicy { overwrite: false, prune: true }
-            ),
-            None
-        );
-        assert!(
-            ask("x", Difference::Differing(entry), InitialSyncPolicy { overwrite: true, prune: false })
-                .is_some()
-        );
-        assert!(ask("x", Difference::Extra, InitialSyncPolicy { overwrite: false, prune: true }).is_some());
-    }
-
-    #[test]
-    fn a_scan_that_begins_again_keeps_what_it_has_done() {
-        let config = Config::whole();
-        let scan = |cursor: Option<&str>, owned: Vec<Area>| Scan {
-            cursor: cursor.map(Into::into),
-            owned,
-            ..Scan::new(1)
-        };
-        assert_eq!(owned_after(&scan(None, Vec::new()), &config), []);
-        let once = owned_after(&scan(Some("m"), Vec::new()), &config);
-        assert_eq!(once, [Area { config: config.clone(), below: Some(b"m".to_vec()) }]);
-        assert_eq!(owned_after(&scan(Some("c"), once.clone()), &config), once, "less than before");
-        let all = vec![Area { config: config.clone(), below: None }];
-        assert_eq!(owned_after(&scan(Some("c"), all.clone()), &config), all);
+    fn a_first_sync_of_format_5_owns_what_it_has_passed_or_added() {
+        let stored = br#"{"counter":3,"position":{"phase":"first","cursor":"m","revision":9,"owned":[],"written":[77],"began":1,"deleted":0,"approved":false},"source":{"cluster":"a","term":2,"applied":4},"config":{"mappings":[{"source":"","target":""}],"ignore":[],"ignoreAt":"source","leases":"strip"},"policy":{"overwrite":false,"prune":false}}"#;
+        let checkpoint = serde_json::from_slice(stored).unwrap();
+        let owned = Owned::of(&checkpoint, 80, &Configs::default()).unwrap();
+        assert!(owned.has(b"k", 5) && owned.has(b"x", 77) && owned.has(b"x", 80));
+        assert!(!owned.has(b"x", 5));
+        assert_eq!(owned.whole_configs().count(), 0);
     }
 
     #[test]

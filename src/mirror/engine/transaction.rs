@@ -98,13 +98,8 @@ pub enum Op {
         value: Vec<u8>,
         lease: Lease,
     },
-    /// Puts the key only if it does not exist.
-    Add {
-        /// Name in the target.
-        key: Vec<u8>,
-        value: Vec<u8>,
-        lease: Lease,
-    },
+    /// Carries out a put or a delete only if the key was last changed at this revision; 0 means that it does not exist.
+    IfUnchanged(i64, Box<Op>),
     /// Deletes the key if it exists.
     Delete(Vec<u8>),
 }
@@ -116,7 +111,8 @@ impl Op {
     /// Name of the key.
     pub fn key(&self) -> &[u8] {
         match self {
-            Self::Put { key, .. } | Self::Add { key, .. } | Self::Delete(key) => key,
+            Self::Put { key, .. } | Self::Delete(key) => key,
+            Self::IfUnchanged(_, op) => op.key(),
         }
     }
 
@@ -125,7 +121,7 @@ impl Op {
         match self {
             Self::Put { key, value, .. } => key.len() + value.len() + ENCODING_OVERHEAD_BYTES,
             // The key is also in the condition.
-            Self::Add { key, value, .. } => 2 * (key.len() + ENCODING_OVERHEAD_BYTES) + value.len(),
+            Self::IfUnchanged(_, op) => op.key().len() + ENCODING_OVERHEAD_BYTES + op.bytes(),
             Self::Delete(key) => key.len() + ENCODING_OVERHEAD_BYTES,
         }
     }
@@ -133,17 +129,21 @@ impl Op {
     /// The lease that the operation uses.
     pub fn lease(&self) -> Lease {
         match self {
-            Self::Put { lease, .. } | Self::Add { lease, .. } => *lease,
+            Self::Put { lease, .. } => *lease,
+            Self::IfUnchanged(_, op) => op.lease(),
             Self::Delete(_) => Lease::None,
         }
     }
 
-    /// Turns a conditional put into a plain one.
-    #[must_use]
-    pub fn unconditional(self) -> Self {
+    pub(crate) fn is_conditional(&self) -> bool {
+        matches!(self, Self::IfUnchanged(..))
+    }
+
+    pub(crate) fn is_delete(&self) -> bool {
         match self {
-            Self::Add { key, value, lease } => Self::Put { key, value, lease },
-            Self::Put { .. } | Self::Delete(_) => self,
+            Self::Put { .. } => false,
+            Self::Delete(_) => true,
+            Self::IfUnchanged(_, op) => op.is_delete(),
         }
     }
 
@@ -151,9 +151,9 @@ impl Op {
         match self {
             Self::Put { key, value, lease } => Node::Put { key, value, lease },
             Self::Delete(key) => Node::Delete(key),
-            Self::Add { key, value, lease } => Node::Nested(Transaction {
-                when: vec![Guard::Created(key.clone(), 0)],
-                then: vec![Node::Put { key, value, lease }],
+            Self::IfUnchanged(modified, op) => Node::Nested(Transaction {
+                when: vec![Guard::Modified(op.key().to_vec(), modified)],
+                then: vec![op.node()],
                 otherwise: Vec::new(),
             }),
         }
@@ -166,31 +166,31 @@ const RESERVED_OPS: usize = 1;
 /// The lowest `--max-txn-ops` that allows three conditions. Starting a mirror needs more.
 pub(crate) const LEAST_LEVEL: usize = 3;
 
-/// How many changes fit into one transaction with the target's `--max-txn-ops`. Conditional puts need one more level.
-pub fn capacity(level: usize, adding: bool) -> usize {
-    let (groups, size) = nested_shape(level, adding);
-    (groups * size).max(flat_capacity(level, adding)).max(1)
+/// How many changes fit into one transaction with the target's `--max-txn-ops`. Conditional changes need one more level.
+pub fn capacity(level: usize, is_conditional: bool) -> usize {
+    let (groups, size) = nested_shape(level, is_conditional);
+    (groups * size).max(flat_capacity(level, is_conditional)).max(1)
 }
 
 /// How many changes fit without nesting.
-fn flat_capacity(level: usize, adding: bool) -> usize {
-    level.saturating_sub(RESERVED_OPS + usize::from(adding))
+fn flat_capacity(level: usize, is_conditional: bool) -> usize {
+    level.saturating_sub(RESERVED_OPS + usize::from(is_conditional))
 }
 
 /// Number of nested transactions, and operations in each.
-fn nested_shape(level: usize, adding: bool) -> (usize, usize) {
-    let budget = flat_capacity(level, adding);
+fn nested_shape(level: usize, is_conditional: bool) -> (usize, usize) {
+    let budget = flat_capacity(level, is_conditional);
     (budget / 2, budget - budget / 2)
 }
 
 /// Converts changes to operations, nested as needed. One place on the top level stays free.
 pub(crate) fn nest(ops: Vec<Op>, level: usize) -> Vec<Node> {
-    let adding = ops.iter().any(|op| matches!(op, Op::Add { .. }));
+    let is_conditional = ops.iter().any(Op::is_conditional);
     let mut nodes = ops.into_iter().map(Op::node);
-    if nodes.len() <= flat_capacity(level, adding) {
+    if nodes.len() <= flat_capacity(level, is_conditional) {
         return nodes.collect();
     }
-    let (_, size) = nested_shape(level, adding);
+    let (_, size) = nested_shape(level, is_conditional);
     let mut groups = Vec::new();
     while nodes.len() > 0 {
         let then = nodes.by_ref().take(size.max(1)).collect();
@@ -200,10 +200,10 @@ pub(crate) fn nest(ops: Vec<Op>, level: usize) -> Vec<Node> {
 }
 
 impl TxnAnswer {
-    /// Number of conditional puts that failed because another client had created the key.
-    pub fn refused_adds(&self) -> usize {
+    /// Number of conditional operations that failed because another client had changed the key.
+    pub fn refused_changes(&self) -> usize {
         let nested = self.results.iter().map(|result| match result {
-            Outcome::Nested(answer) if answer.succeeded => answer.refused_adds(),
+            Outcome::Nested(answer) if answer.succeeded => answer.refused_changes(),
             Outcome::Nested(_) => 1,
             Outcome::Written | Outcome::Read(_) => 0,
         });
@@ -234,10 +234,10 @@ mod tests {
             })
     }
 
-    fn ops(count: usize, adding: bool) -> Vec<Op> {
+    fn ops(count: usize, is_conditional: bool) -> Vec<Op> {
         let op = |number: usize| {
             let key = number.to_string().into_bytes();
-            if adding { Op::Add { key, value: Vec::new(), lease: Lease::None } } else { Op::Delete(key) }
+            if is_conditional { Op::IfUnchanged(0, Box::new(Op::Delete(key))) } else { Op::Delete(key) }
         };
         (0..count).map(op).collect()
     }
@@ -245,17 +245,17 @@ mod tests {
     #[test]
     fn as_many_as_fit_are_taken_by_etcd_and_not_one_more() {
         assert_eq!((capacity(128, false), capacity(128, true), capacity(16, false)), (4032, 3969, 56));
-        for (level, adding) in
+        for (level, is_conditional) in
             [3_usize, 4, 5, 16, 127, 128, 500].into_iter().flat_map(|level| [(level, false), (level, true)])
         {
-            for count in [1, flat_capacity(level, adding).max(1), capacity(level, adding)] {
-                let mut nodes = nest(ops(count, adding), level);
+            for count in [1, flat_capacity(level, is_conditional).max(1), capacity(level, is_conditional)] {
+                let mut nodes = nest(ops(count, is_conditional), level);
                 nodes.push(Node::Delete(b"checkpoint".to_vec()));
-                assert!(accepted(&nodes, level), "{count} under {level}, adding: {adding}");
+                assert!(accepted(&nodes, level), "{count} under {level}, is_conditional: {is_conditional}");
             }
-            let mut nodes = nest(ops(capacity(level, adding) + 1, adding), level);
+            let mut nodes = nest(ops(capacity(level, is_conditional) + 1, is_conditional), level);
             nodes.push(Node::Delete(b"checkpoint".to_vec()));
-            assert!(!accepted(&nodes, level), "{level}, adding: {adding}");
+            assert!(!accepted(&nodes, level), "{level}, is_conditional: {is_conditional}");
         }
     }
 
@@ -271,6 +271,6 @@ mod tests {
             succeeded: true,
             results: vec![Outcome::Nested(group), Outcome::Read(None), Outcome::Written],
         };
-        assert_eq!((answer.refused_adds(), answer.read()), (2, vec![None]));
+        assert_eq!((answer.refused_changes(), answer.read()), (2, vec![None]));
     }
 }

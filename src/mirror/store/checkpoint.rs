@@ -10,9 +10,11 @@ use quorate_etcd::ClusterId;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::configs::{Configs, StoredConfig};
 use super::hex;
+use super::ledger::Ledger;
 use super::origin::Origin;
-use crate::config::{Config, InitialSyncPolicy};
+use crate::config::InitialSyncPolicy;
 use crate::text;
 
 /// Identifies the source and its history. A restored etcd keeps its cluster ID, and can even have the same raft term;
@@ -31,21 +33,84 @@ pub struct SourceIdentity {
 
 /// Progress of a mirror.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(from = "CheckpointFields", into = "CheckpointFields")]
 pub struct Checkpoint {
     /// Increases with every write, so that no two checkpoints are equal.
     pub counter: u64,
     /// What the target has.
     pub position: Position,
+    /// Absent during a scan, and in formats 1 to 5.
+    pub last_change: Option<LastChange>,
     /// The source that the revisions belong to.
     pub source: SourceIdentity,
     /// Mapping of the keys.
-    pub config: Config,
+    pub config: StoredConfig,
     /// What the first sync may change; kept until it has ended.
     pub policy: InitialSyncPolicy,
-    /// Revision of the target up to which no other client's write is left to repair; 0 if that was never checked.
-    #[serde(rename = "looked", default, skip_serializing_if = "is_zero")]
+    /// Revision of the target up to which the ledger has all writes of other clients; 0 if that was never checked.
     pub checked_through: i64,
+}
+
+/// The stored form of a checkpoint.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CheckpointFields {
+    counter: u64,
+    position: PositionFields,
+    source: SourceIdentity,
+    config: StoredConfig,
+    policy: InitialSyncPolicy,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    looked: i64,
+}
+
+/// The position of a stream is the only place where the other agent of a pair accepts new fields if it still has format 5.
+#[derive(Serialize, Deserialize)]
+struct PositionFields {
+    #[serde(flatten)]
+    position: Position,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    last: Option<LastChange>,
+}
+
+impl From<CheckpointFields> for Checkpoint {
+    fn from(
+        CheckpointFields { counter, position, source, config, policy, looked }: CheckpointFields,
+    ) -> Self {
+        let PositionFields { position, last } = position;
+        Self { counter, position, last_change: last, source, config, policy, checked_through: looked }
+    }
+}
+
+impl From<Checkpoint> for CheckpointFields {
+    fn from(checkpoint: Checkpoint) -> Self {
+        let Checkpoint { counter, position, last_change, source, config, policy, checked_through } =
+            checkpoint;
+        let position = PositionFields { position, last: last_change };
+        Self { counter, position, source, config, policy, looked: checked_through }
+    }
+}
+
+/// The newest change of the source that the target is known to have. A source that has lost history no longer has it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastChange {
+    /// Revision of the change; 0 if the source had no mirrored key.
+    #[serde(rename = "at")]
+    pub revision: i64,
+    /// Checksum of its key and value.
+    pub crc: u32,
+    /// The revision at which a scan ended, if no change was copied since. A scan does not see deletes before that.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub scanned: i64,
+}
+
+impl LastChange {
+    /// A put of `value`, or a delete.
+    pub fn of(revision: i64, key: &[u8], value: Option<&[u8]>) -> Self {
+        let of_key = crc32c::crc32c(key);
+        let crc = value.map_or(!of_key, |value| crc32c::crc32c_append(of_key, value));
+        Self { revision, crc, scanned: 0 }
+    }
 }
 
 /// What the target has of the mirrored keys.
@@ -76,9 +141,9 @@ pub struct Scan {
     pub cursor: Option<Vec<u8>>,
     /// Revision of the source; 0 at the beginning.
     pub revision: i64,
-    /// Parts of the target that the mirror has written before. Elsewhere the rules of a first sync apply.
+    /// Parts of the target that belong to the mirror. All other keys are compared before the first write.
     pub owned: Vec<Area>,
-    /// Target revisions in which this scan added keys after its cursor.
+    /// Target revisions in which this scan added keys outside `owned` and after its cursor. Only formats 1 to 5 did that.
     pub written: Vec<i64>,
     /// The checkpoint's counter when the scan began: an approval applies to this scan only.
     pub began: u64,
@@ -93,7 +158,7 @@ pub struct Scan {
 #[serde(deny_unknown_fields)]
 pub struct Area {
     /// Mapping of the keys.
-    pub config: Config,
+    pub config: StoredConfig,
     /// End of the area, as a source key; absent: all keys.
     #[serde(with = "text::key")]
     pub below: Option<Vec<u8>>,
@@ -333,6 +398,8 @@ one_line!(Owner);
 one_line!(SiteRecord);
 one_line!(Opening);
 one_line!(Refusals);
+one_line!(Ledger);
+one_line!(Configs);
 
 /// The stored value of the key `claims`.
 pub(crate) fn claims_text(claims: &Claims) -> Vec<u8> {
@@ -349,7 +416,7 @@ fn is_zero(revision: &i64) -> bool {
     *revision == 0
 }
 
-fn to_json(value: &impl Serialize) -> String {
+pub(crate) fn to_json(value: &impl Serialize) -> String {
     // serde_json fails only for maps whose keys are not strings; there are none.
     serde_json::to_string(value).unwrap_or_default()
 }
@@ -366,13 +433,15 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
+    use crate::config::Config;
 
     fn checkpoint(position: Position) -> Checkpoint {
         let source = SourceIdentity { cluster: ClusterId(0x6ff7_ad02_6669_1698), term: 3, applied: 156 };
-        let config = Config::whole();
+        let config = StoredConfig::of(&Config::whole());
         Checkpoint {
             counter: 7,
             position,
+            last_change: None,
             source,
             config,
             policy: InitialSyncPolicy::default(),
@@ -389,7 +458,7 @@ mod tests {
 
     #[test]
     fn every_checkpoint_comes_back() {
-        let area = Area { config: Config::whole(), below: None };
+        let area = Area { config: StoredConfig::Hash("ab".to_owned()), below: None };
         let cursor = Some(b"/a\xff".to_vec());
         let scan = Scan { cursor, revision: 9, owned: vec![area], written: vec![4], ..Scan::new(3) };
         for position in [
@@ -397,7 +466,8 @@ mod tests {
             Position::First(scan.clone()),
             Position::Resync(Scan { cursor: None, ..scan }),
         ] {
-            let checkpoint = Checkpoint { checked_through: 77, ..checkpoint(position) };
+            let last_change = Some(LastChange::of(1, b"k", None));
+            let checkpoint = Checkpoint { checked_through: 77, last_change, ..checkpoint(position) };
             assert_ne!(checkpoint.withdrawal_text(), checkpoint.text());
             assert_eq!(Checkpoint::parse(&checkpoint.withdrawal_text()).as_ref(), Ok(&checkpoint));
             assert_eq!(Checkpoint::parse(&checkpoint.text()), Ok(checkpoint));

@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::config::LeasePolicy;
+use crate::config::{Config, LeasePolicy};
 use crate::engine::resync::{Counts, PageEntry};
 use crate::keyspace::{Fate, Keyspace};
-use crate::store::checkpoint::{Checkpoint, Position, Unreadable};
+use crate::store::checkpoint::{Position, Unreadable};
 use crate::text::shown;
 
 /// Number of keys whose names are stored.
@@ -79,7 +79,9 @@ impl Lost {
 pub struct Search<'a> {
     /// The keys that are compared.
     keyspace: &'a Keyspace,
-    checkpoint: &'a Checkpoint,
+    position: &'a Position,
+    /// The lease policy under which the keys were copied.
+    copied_leases: LeasePolicy,
     /// The keys that were mirrored, by the checkpoint. An edit of the file since then may have selected others.
     copied: Option<Keyspace>,
     /// The policy of the mirror from the promoted site.
@@ -96,16 +98,23 @@ pub struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    /// Starts a search. `begun` names the sites and revisions.
-    pub fn new(keyspace: &'a Keyspace, checkpoint: &'a Checkpoint, promoted: i64, begun: Lost) -> Self {
-        let since = checkpoint.position.whole();
+    /// Starts a search. The promoted site has `position` of the keys of `copied`. `begun` names the sites and revisions.
+    pub fn new(
+        keyspace: &'a Keyspace,
+        position: &'a Position,
+        copied: &Config,
+        promoted: i64,
+        begun: Lost,
+    ) -> Self {
+        let since = position.whole();
         let hash = Sha256::new_with_prefix(format!("{} {} ", begun.site, begun.term));
         let lost = Lost { since, whole: true, ..begun };
         Self {
             keyspace,
-            checkpoint,
-            copied: checkpoint.config.keyspace().ok(),
-            leases: checkpoint.config.leases,
+            position,
+            copied_leases: copied.leases,
+            copied: copied.keyspace().ok(),
+            leases: copied.leases,
             last_leased_put: 0,
             promoted,
             counts: Counts::default(),
@@ -162,11 +171,16 @@ impl<'a> Search<'a> {
             None => self.counts.extra += 1,
         }
         let is_leased = entry.lease != 0;
-        let was_skipped = is_leased && self.checkpoint.config.leases == LeasePolicy::Skip;
+        let was_skipped = is_leased && self.copied_leases == LeasePolicy::Skip;
         if was_skipped && self.leases == LeasePolicy::Skip {
             return;
         }
-        if !was_skipped && entry.modified <= self.copied_through(&entry.key).unwrap_or(0) {
+        // Another client had changed the copy, or a scan had left that change alone.
+        let differed_at_promotion = !is_equal && other.is_some_and(|other| other.modified <= self.promoted);
+        if !was_skipped
+            && !differed_at_promotion
+            && entry.modified <= self.copied_through(&entry.key).unwrap_or(0)
+        {
             return;
         }
         if is_leased {
@@ -188,7 +202,7 @@ impl<'a> Search<'a> {
         if self.copied.as_ref()?.of_source(key) != self.keyspace.of_source(key) {
             return None;
         }
-        match &self.checkpoint.position {
+        match self.position {
             Position::Stream { .. } => Some(self.lost.since),
             Position::First(scan) | Position::Resync(scan) => {
                 scan.cursor.as_ref().is_some_and(|cursor| key < cursor.as_slice()).then_some(scan.revision)
@@ -208,35 +222,18 @@ impl<'a> Search<'a> {
 
 #[cfg(test)]
 mod tests {
-    use expect_test::expect;
-    use quorate_etcd::ClusterId;
-
     use super::*;
-    use crate::config::{Config, InitialSyncPolicy};
-    use crate::store::checkpoint::{Scan, SourceIdentity};
-
-    fn checkpoint(position: Position) -> Checkpoint {
-        let source = SourceIdentity { cluster: ClusterId(1), term: 1, applied: 1 };
-        let config = Config::whole();
-        Checkpoint {
-            counter: 1,
-            position,
-            source,
-            config,
-            policy: InitialSyncPolicy::default(),
-            checked_through: 0,
-        }
-    }
+    use crate::store::checkpoint::Scan;
 
     fn entry(key: &str, value: &str, modified: i64) -> PageEntry {
         PageEntry { key: key.into(), value: value.into(), lease: 0, modified }
     }
 
-    fn searched(position: Position, returned: &[PageEntry], promoted: &[PageEntry]) -> (Lost, Counts) {
-        let checkpoint = checkpoint(position);
-        let keyspace = checkpoint.config.keyspace().unwrap();
+    fn searched(position: &Position, returned: &[PageEntry], promoted: &[PageEntry]) -> (Lost, Counts) {
+        let config = Config::whole();
+        let keyspace = config.keyspace().unwrap();
         let begun = Lost { term: 2, site: "a".to_owned(), revision: 99, ..Lost::default() };
-        let mut search = Search::new(&keyspace, &checkpoint, 50, begun);
+        let mut search = Search::new(&keyspace, position, &config, 50, begun);
         search.page(returned, promoted);
         search.end()
     }
@@ -259,7 +256,7 @@ mod tests {
             entry("/lost and alike", "x", 61),
             entry("/new", "1", 51),
         ];
-        let (lost, counts) = searched(Position::Stream { revision: 10, offset: 0 }, &returned, &promoted);
+        let (lost, counts) = searched(&Position::Stream { revision: 10, offset: 0 }, &returned, &promoted);
         expect![[r#"{"term":2,"site":"a","revision":99,"since":10,"putCount":2,"deleteCount":1,"whole":true,"puts":[{"key":"/lost","revision":11},{"key":"/only%20there","revision":13}],"deletes":["/deleted%20there"],"hash":""}"#]]
             .assert_eq(&String::from_utf8(Lost { hash: String::new(), ..lost.clone() }.text()).unwrap());
         assert_eq!(Lost::parse(&lost.text()), Ok(lost));
@@ -270,7 +267,7 @@ mod tests {
     fn the_hash_depends_only_on_the_puts_at_the_returned_site() {
         let stream = || Position::Stream { revision: 10, offset: 0 };
         let hash =
-            |returned: &[PageEntry], promoted: &[PageEntry]| searched(stream(), returned, promoted).0.hash;
+            |returned: &[PageEntry], promoted: &[PageEntry]| searched(&stream(), returned, promoted).0.hash;
         let put = entry("/k", "1", 11);
         let seen = hash(std::slice::from_ref(&put), &[]);
         assert_eq!(hash(std::slice::from_ref(&put), &[entry("/k", "1", 70), entry("/l", "1", 2)]), seen);
@@ -283,17 +280,17 @@ mod tests {
         let scan = Scan { cursor: Some(b"/m".to_vec()), revision: 10, ..Scan::new(1) };
         let returned = [entry("/a", "1", 3), entry("/b", "1", 11), entry("/x", "1", 3), entry("/y", "1", 3)];
         let promoted = [entry("/a", "2", 60), entry("/c", "1", 3), entry("/x", "1", 3), entry("/z", "1", 3)];
-        let (lost, _) = searched(Position::Resync(scan), &returned, &promoted);
+        let (lost, _) = searched(&Position::Resync(scan), &returned, &promoted);
         let puts: Vec<&str> = lost.puts.iter().map(|put| put.key.as_str()).collect();
         assert_eq!((puts, lost.deletes, lost.since), (vec!["/b", "/y"], vec!["/c".to_owned()], 0));
     }
 
     #[test]
     fn keys_that_an_edit_has_added_to_the_mirror_are_listed() {
-        let mut checkpoint = checkpoint(Position::Stream { revision: 10, offset: 0 });
-        checkpoint.config.ignore = vec!["/local/.*".to_owned()];
+        let position = Position::Stream { revision: 10, offset: 0 };
+        let copied = Config { ignore: vec!["/local/.*".to_owned()], ..Config::whole() };
         let keyspace = Config::whole().keyspace().unwrap();
-        let mut search = Search::new(&keyspace, &checkpoint, 50, Lost::default());
+        let mut search = Search::new(&keyspace, &position, &copied, 50, Lost::default());
         search.page(&[entry("/local/1", "1", 3), entry("/shared/deleted since", "1", 4)], &[]);
         let (lost, counts) = search.end();
         assert_eq!((lost.puts, counts.extra), (vec![Put { key: "/local/1".to_owned(), revision: 3 }], 2));
@@ -303,7 +300,7 @@ mod tests {
     fn a_lease_that_expires_while_the_plan_waits_does_not_change_its_hash() {
         let leased = |key, modified| PageEntry { lease: 7, ..entry(key, "1", modified) };
         let hash = |returned: &[PageEntry]| {
-            searched(Position::Stream { revision: 10, offset: 0 }, returned, &[]).0.hash
+            searched(&Position::Stream { revision: 10, offset: 0 }, returned, &[]).0.hash
         };
         assert_eq!(hash(&[leased("/a", 11), leased("/b", 12)]), hash(&[leased("/b", 12)]));
         assert_ne!(hash(&[leased("/b", 13)]), hash(&[leased("/b", 12)]));
@@ -313,7 +310,7 @@ mod tests {
     fn a_long_list_is_cut_and_says_so() {
         let returned: Vec<PageEntry> =
             (0..MAX_STORED_NAMES + 5).map(|n| entry(&format!("/k{n:05}"), "1", 20)).collect();
-        let (lost, _) = searched(Position::Stream { revision: 10, offset: 0 }, &returned, &[]);
+        let (lost, _) = searched(&Position::Stream { revision: 10, offset: 0 }, &returned, &[]);
         assert_eq!(
             (lost.puts.len(), lost.put_count, lost.whole),
             (MAX_STORED_NAMES, returned.len() as u64, false)

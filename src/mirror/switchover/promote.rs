@@ -63,9 +63,12 @@ pub async fn promote(target: &Access, id: &MirrorId) -> Result<Promoted, Promote
         Some(done) => done,
         None => take_ownership(&client, id, &own).await.map_err(failed)?,
     };
-    let keyspace = checkpoint.as_ref().and_then(|checkpoint| checkpoint.config.keyspace().ok());
-    if let (Some(checkpoint), Some(keyspace)) = (&checkpoint, &keyspace)
-        && checkpoint.config.leases == LeasePolicy::Recreate
+    // An agent may have stored another configuration before it was replaced.
+    let own = with_deadline(read_own(&client, id)).await.map_err(failed)?;
+    let config = checkpoint.as_ref().and_then(|checkpoint| own.config_of(checkpoint).ok());
+    let keyspace = config.as_ref().and_then(|config| config.keyspace().ok());
+    if let (Some(config), Some(keyspace)) = (&config, &keyspace)
+        && config.leases == LeasePolicy::Recreate
     {
         order::restore_order(&client, id, keyspace, Side::Target).await.map_err(|error| {
             PromoteError(format!(

@@ -4,7 +4,6 @@
 use std::cmp::Ordering;
 
 use etcd_client::{Client, GetOptions};
-use quorate_etcd::ClusterId;
 
 use super::lost_writes::{Lost, Search};
 use super::steps::{
@@ -13,11 +12,11 @@ use super::steps::{
 use crate::client::connect::Access;
 use crate::client::target::with_deadline;
 use crate::client::wire::range_options;
-use crate::config::{Config, InitialSyncPolicy};
+use crate::config::Config;
 use crate::engine::machine::OwnKeys;
 use crate::engine::resync::Counts;
 use crate::keyspace::{OWN_KEYS, Side, Span};
-use crate::store::checkpoint::{Checkpoint, Position, Scan, SourceIdentity};
+use crate::store::checkpoint::{Checkpoint, Position, Scan};
 use crate::verify::{AtRevision, PairReader};
 
 /// What a list of changes starts from.
@@ -75,12 +74,13 @@ async fn survey(
     let config = pair.back.reversed();
     let keyspace = config.keyspace().map_err(|problem| SwitchError(problem.to_string()))?;
     let diverged = if baseline == Baseline::Checkpoint { divergence_point(&old, &new) } else { None };
-    let (checkpoint, promoted) = diverged.unwrap_or_else(|| (nothing_copied(&config), 0));
+    let Divergence { position, copied, promoted } = diverged.unwrap_or_else(|| nothing_copied(&config));
     let revision = read_revision(pair, &source, &pair.old).await?;
     let target_revision = read_revision(pair, &target, &pair.new).await?;
-    let scope = serde_json::json!([token, old.cluster, new.cluster, checkpoint.config, config]).to_string();
+    let scope = serde_json::json!([token, old.cluster, new.cluster, copied, config]).to_string();
     let begun = Lost { term, site: site.to_owned(), revision, ..Lost::default() };
-    let mut search = Search::new(&keyspace, &checkpoint, promoted, begun).for_plan(config.leases, &scope);
+    let mut search =
+        Search::new(&keyspace, &position, &copied, promoted, begun).for_plan(config.leases, &scope);
     let source = AtRevision { client: source, revision };
     let target = AtRevision { client: target, revision: target_revision };
     let reader = PairReader::new(source, target, config, keyspace.clone(), &pair.id);
@@ -98,40 +98,42 @@ async fn survey(
     Ok(search.end())
 }
 
-/// Where the sites diverged: a checkpoint of what the new site has of the old one, and the new site's revision at that time. The
-/// site that was promoted last has recorded both. `None` if neither has followed the other, or if the old site was restored since.
-fn divergence_point(old: &OwnKeys, new: &OwnKeys) -> Option<(Checkpoint, i64)> {
+/// Where the sites diverged.
+struct Divergence {
+    /// What the new site has of the old one.
+    position: Position,
+    /// The keys that were copied, with the old site as the source.
+    copied: Config,
+    /// The new site's revision at that time.
+    promoted: i64,
+}
+
+/// The divergence that the site which was promoted last has recorded. `None` if neither site has followed the other, or if the old
+/// site was restored since.
+fn divergence_point(old: &OwnKeys, new: &OwnKeys) -> Option<Divergence> {
     let record = |own: &OwnKeys| parse_site_record(own.site.as_ref()?).ok();
     let recorded = |own: &OwnKeys| {
-        Some((Checkpoint::parse(&own.checkpoint.as_ref()?.value).ok()?, own.owner.as_ref()?.modified))
+        let checkpoint = Checkpoint::parse(&own.checkpoint.as_ref()?.value).ok()?;
+        Some((own.config_of(&checkpoint).ok()?, checkpoint, own.owner.as_ref()?.modified))
     };
     match record(new)?.promoted_in().cmp(&record(old)?.promoted_in()) {
         Ordering::Greater => {
-            let (checkpoint, promoted) = recorded(new)?;
-            let is_same_history =
-                checkpoint.source.cluster.0 == old.cluster && checkpoint.position.revision() <= old.revision;
-            is_same_history.then_some((checkpoint, promoted))
+            let (copied, Checkpoint { position, source, .. }, promoted) = recorded(new)?;
+            let is_same_history = source.cluster.0 == old.cluster && position.revision() <= old.revision;
+            is_same_history.then_some(Divergence { position, copied, promoted })
         }
         Ordering::Less => {
-            let (checkpoint, revision) = recorded(old)?;
+            let (config, checkpoint, revision) = recorded(old)?;
             let position = Position::Stream { revision, offset: 0 };
-            let reversed = Checkpoint { position, ..nothing_copied(&checkpoint.config.reversed()) };
-            Some((reversed, checkpoint.position.whole()))
+            Some(Divergence { position, copied: config.reversed(), promoted: checkpoint.position.whole() })
         }
         Ordering::Equal => None,
     }
 }
 
-/// A checkpoint by which every difference is listed.
-fn nothing_copied(config: &Config) -> Checkpoint {
-    Checkpoint {
-        counter: 0,
-        position: Position::First(Scan::new(0)),
-        source: SourceIdentity { cluster: ClusterId(0), term: 0, applied: 0 },
-        config: config.clone(),
-        policy: InitialSyncPolicy::default(),
-        checked_through: 0,
-    }
+/// A divergence by which every difference is listed.
+fn nothing_copied(config: &Config) -> Divergence {
+    Divergence { position: Position::First(Scan::new(0)), copied: config.clone(), promoted: 0 }
 }
 
 /// Stores the list at the promoted site.

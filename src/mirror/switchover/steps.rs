@@ -60,6 +60,7 @@ use crate::keyspace::{Fate, Keyspace, Side, Span};
 use crate::store::checkpoint::{
     Area, Checkpoint, Opening, Owner, Position, Role, Scan, SiteRecord, SiteRole, SourceIdentity,
 };
+use crate::store::configs::StoredConfig;
 use crate::verify::VerifyResult;
 
 /// How long all requests of one step may take together.
@@ -395,9 +396,9 @@ async fn watch_mirrored_ranges(
 /// those that were compared before the promotion. The file may have been edited since, and then select others.
 fn overwritable_areas(pair: &BothSides, promoted: &OwnKeys, is_approved: bool) -> Vec<Area> {
     let compared = promoted.checkpoint.as_ref().and_then(|stored| Checkpoint::parse(&stored.value).ok());
-    let config =
-        if is_approved { Some(pair.back.clone()) } else { compared.map(|last| last.config.reversed()) };
-    config.map(|config| Area { config, below: None }).into_iter().collect()
+    let compared = compared.and_then(|last| promoted.config_of(&last).ok());
+    let config = if is_approved { Some(pair.back.clone()) } else { compared.map(|config| config.reversed()) };
+    config.map(|config| Area { config: StoredConfig::Inline(config), below: None }).into_iter().collect()
 }
 
 /// Writes the old site's own keys that make it a follower.
@@ -414,8 +415,10 @@ fn become_follower_txn(
     let checkpoint = Checkpoint {
         counter,
         position: Position::Resync(Scan { began: counter, ..begins }),
+        last_change: None,
         source,
-        config: pair.back.clone(),
+        // The agent at that site may still have format 5.
+        config: StoredConfig::Inline(pair.back.clone()),
         policy: InitialSyncPolicy::default(),
         // The switchover's own writes there do not count as another client's.
         checked_through: 0,

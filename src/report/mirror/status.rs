@@ -13,6 +13,7 @@ use super::config::{GivesUp, Requests};
 /// State of a mirror.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct AgentStatus {
     /// Fingerprint of the file that the agent runs with.
     #[serde(default)]

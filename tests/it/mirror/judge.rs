@@ -7,6 +7,7 @@ mod planted {
     use quorate_etcd::ClusterId;
     use quorate_mirror::config::{Config, InitialSyncPolicy};
     use quorate_mirror::store::checkpoint::{Checkpoint, Position, SourceIdentity};
+    use quorate_mirror::store::configs::StoredConfig;
     use quorate_real_etcd::Change;
 
     use crate::judge::{Verdict, judge, needless, only};
@@ -20,8 +21,16 @@ mod planted {
         let source = SourceIdentity { cluster: ClusterId(1), term: 2, applied: 3 };
         let position = Position::Stream { revision, offset: 0 };
         let policy = InitialSyncPolicy::default();
-        let config = Config::whole();
-        let checkpoint = Checkpoint { counter: 1, position, source, config, policy, checked_through: 0 };
+        let config = StoredConfig::of(&Config::whole());
+        let checkpoint = Checkpoint {
+            counter: 1,
+            position,
+            last_change: None,
+            source,
+            config,
+            policy,
+            checked_through: 0,
+        };
         let key = b"/__quorate/mirror/default/checkpoint".to_vec();
         Change { revision: at, key, value: Some(checkpoint.text()) }
     }

@@ -2,37 +2,37 @@
 
 use quorate_etcd::ClusterId;
 
-use super::source::{baseline_of, source_mismatch};
+use super::count::EDITED;
+use super::records::Record;
 use super::{
     Command, CountReason, Link, Machine, Mode, OwnKeys, SeenSite, SourceSample, Stage, Stop, TargetRequest,
 };
 use crate::config::{Config, claims_key};
 use crate::engine::assembler::Assembler;
-use crate::engine::resync::owned_after;
+use crate::engine::resync::{Counts, Owned};
 use crate::engine::transaction::{Guard, Lease, Node, OwnKey, Transaction, TxnAnswer};
 use crate::stop::SiteConflict;
 use crate::store::checkpoint::{
     Area, Checkpoint, FIRST_TERM, Owner, Position, Role, Scan, SiteRecord, SiteRole, SourceIdentity,
-    Unreadable, short_digest,
+    Unreadable,
 };
+use crate::store::configs::{Configs, StoredConfig};
+use crate::store::ledger::{Approval, Covers, FormerConfig, Ledger};
 use crate::text::shown;
 
-/// Hex digits of a plan's hash: enough that no other plan is approved by chance, few enough to type.
-const PLAN_DIGITS: usize = 12;
+/// Limit of the former configurations whose copies are counted.
+const MAX_FORMER_CONFIGS: usize = 4;
 
 impl Machine {
     /// Handles the mirror's own keys in the target, which are read first.
     pub(super) fn accept_own_keys(&mut self, own: OwnKeys) {
-        match self.checked_own_keys(&own) {
-            Ok(checkpoint) => {
-                self.stored = checkpoint;
-                self.own = own;
-            }
+        match self.check_own_keys(&own) {
+            Ok(()) => self.own = own,
             Err(stop) => self.stop(*stop),
         }
     }
 
-    fn checked_own_keys(&self, own: &OwnKeys) -> Result<Option<(Checkpoint, Vec<u8>)>, Box<Stop>> {
+    fn check_own_keys(&mut self, own: &OwnKeys) -> Result<(), Box<Stop>> {
         let owner = self.parsed("owner", own.owner.as_ref(), Owner::parse)?;
         if owner.as_ref().is_some_and(|owner| owner.role == Role::Promoted) {
             return Err(Box::new(Stop::Promoted));
@@ -44,8 +44,26 @@ impl Machine {
             return Err(Box::new(Stop::CheckpointLost));
         }
         self.parsed("site", own.site.as_ref(), SiteRecord::parse)?;
-        let value = own.checkpoint.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
-        Ok(checkpoint.map(|checkpoint| (checkpoint, value)))
+        self.configs = self.parsed("configs", own.configs.as_ref(), Configs::parse)?.unwrap_or_default();
+        self.ledger = self.parsed("ledger", own.ledger.as_ref(), Ledger::parse)?.unwrap_or_default();
+        self.due_records.clear();
+        self.stored = None;
+        self.owned = Owned::default();
+        let (Some(checkpoint), Some(stored)) = (checkpoint, &own.checkpoint) else {
+            // A ledger without a checkpoint is left from an earlier mirror.
+            self.set_ledger(Ledger::default());
+            return Ok(());
+        };
+        self.accept_checkpoint(checkpoint, stored)
+    }
+
+    fn accept_checkpoint(&mut self, checkpoint: Checkpoint, stored: &OwnKey) -> Result<(), Box<Stop>> {
+        let owned = |_: &[u8]| Owned::of(&checkpoint, stored.modified, &self.configs);
+        self.owned = self.parsed("checkpoint", Some(stored), owned)?.unwrap_or_default();
+        let of_first_sync = matches!(checkpoint.position, Position::First(_)).then_some(checkpoint.policy);
+        self.policy = self.settings.policy.or(of_first_sync).unwrap_or_default();
+        self.stored = Some((checkpoint, stored.value.clone()));
+        Ok(())
     }
 
     fn parsed<T>(
@@ -65,9 +83,8 @@ impl Machine {
 
     /// Decides how to start, once both sides are known.
     pub(super) fn begin(&mut self, sample: SourceSample) {
-        let stored = self.stored.as_ref().map(|(checkpoint, _)| checkpoint);
         let source_cluster = sample.identity.cluster;
-        if source_cluster.0 == self.own.cluster {
+        if source_cluster.0 == self.own.cluster && !self.settings.shares_cluster_id {
             return self.stop(Stop::SameCluster(source_cluster));
         }
         if let Some(problem) = self.site_problem(&sample) {
@@ -76,29 +93,36 @@ impl Machine {
         if let Some(stop) = self.replication_loop(&sample) {
             return self.stop(stop);
         }
-        if let Some(active) = self.settings.active.clone()
-            && sample.site == SeenSite::Absent
-            && self.own.site.is_none()
-        {
-            let site = first_site(SiteRole::Active, FIRST_TERM, ClusterId(self.own.cluster), active);
-            // Nothing else is requested from the source until this is answered.
-            self.link = Link::Up;
-            return self.commands.push(Command::WriteSiteKey(site.text()));
-        }
-        let mismatch = stored.and_then(|stored| source_mismatch(baseline_of(stored), &sample));
+        let reason = self.reason_to_count(&sample);
+        let lacks_site = sample.site == SeenSite::Absent && self.own.site.is_none();
         self.sample = Some(sample);
         self.link = Link::Up;
-        if self.settings.mode == Mode::DryRun {
-            return self.start_counting(CountReason::DryRun);
-        }
-        match mismatch {
-            Some(why) if !self.is_approved() => self.start_counting(why),
-            Some(_) => self.take_over(source_cluster),
-            None => {
-                self.take_over(source_cluster);
-                self.watch_during_takeover();
+        match (self.settings.mode, reason) {
+            (Mode::DryRun, reason) => return self.start_counting(reason.unwrap_or(CountReason::Requested)),
+            (Mode::Recheck, Some(reason @ CountReason::FindAddedKeys)) => return self.start_counting(reason),
+            (Mode::Recheck, _) => return self.stop(Stop::Done),
+            // Only the owner can record the stop.
+            (_, Some(CountReason::Halted(halt)))
+                if self.ledger.halt.as_ref() != Some(&halt) || self.ledger.approval.is_some() =>
+            {
+                return self.take_over(source_cluster);
             }
+            (_, Some(reason)) => {
+                // A count can take long, and nothing is written to a target that is refused.
+                if let Err(stop) = self.updated_claims() {
+                    return self.stop(*stop);
+                }
+                return self.start_counting(reason);
+            }
+            (Mode::Follow | Mode::Once, None) => {}
         }
+        if let Some(active) = self.settings.active.clone().filter(|_| lacks_site) {
+            let site = first_site(SiteRole::Active, FIRST_TERM, ClusterId(self.own.cluster), active);
+            // Nothing else is requested from the source until this is answered.
+            return self.commands.push(Command::WriteSiteKey(site.text()));
+        }
+        self.take_over(source_cluster);
+        self.watch_during_takeover();
     }
 
     /// Why the keys `site` of both sides do not allow this direction. If neither side has one, this is a mirror without
@@ -151,22 +175,8 @@ impl Machine {
         }
     }
 
-    fn is_approved(&self) -> bool {
-        self.settings.approved.as_ref() == Some(&self.plan_hash())
-    }
-
-    /// The plan's hash. An approval applies to a scan from this source, with this configuration, onto this state of the
-    /// target.
-    pub(super) fn plan_hash(&self) -> String {
-        let source = self.sample.as_ref().map_or(ClusterId(0), |sample| sample.identity.cluster);
-        let began = |stored: &Checkpoint| stored.position.scan().map_or(stored.counter, |scan| scan.began);
-        let began = self.stored.as_ref().map_or(0, |(stored, _)| began(stored));
-        let config = serde_json::to_string(&self.settings.config).unwrap_or_default();
-        short_digest(&format!("{source} {began} {config}"), PLAN_DIGITS)
-    }
-
-    /// Takes over the target in one transaction, unless another agent has become the owner meanwhile, or another mirror
-    /// has changed the claims.
+    /// Takes over the target in one transaction, unless another agent has become the owner meanwhile, or a record
+    /// has changed.
     fn take_over(&mut self, source: ClusterId) {
         let claims = match self.updated_claims() {
             Ok(claims) => claims,
@@ -189,6 +199,9 @@ impl Machine {
         if self.stored.is_none() {
             when.push(Guard::Created(checkpoint.clone(), 0));
             then.push(put(&checkpoint, self.first_checkpoint().text()));
+        } else {
+            when.push(Guard::Modified(self.record_key(Record::Configs), modified(&self.own.configs)));
+            when.push(Guard::Modified(self.record_key(Record::Ledger), modified(&self.own.ledger)));
         }
         if self.own.site.is_none()
             && let Some(active) = self.settings.active.clone()
@@ -215,7 +228,8 @@ impl Machine {
             return;
         }
         let Some((stored, _)) = &self.stored else { return };
-        let continues = stored.config == self.settings.config && !self.settings.resync;
+        let continues =
+            stored.config.is(&self.settings.config) && !self.settings.resync && self.clearance.is_none();
         if continues && matches!(stored.position, Position::Stream { .. }) {
             self.position = stored.position.clone();
             self.assembler = Assembler::new(self.position.known());
@@ -223,18 +237,21 @@ impl Machine {
         }
     }
 
-    /// Drops the events of a watch that was started too early.
-    fn forget_watch(&mut self) {
+    /// Drops the watch and its events.
+    pub(super) fn forget_watch(&mut self) {
         self.watch_number += 1;
+        self.is_compacted = false;
         self.link = Link::Down;
         self.needs_scan = false;
         self.drop_waiting();
     }
 
-    /// The target was not taken over: read its keys again.
+    /// Begins the run anew.
     pub(super) fn read_own_keys_again(&mut self) {
         self.stage = Stage::ReadingOwnKeys;
         self.forget_watch();
+        self.own.cluster = 0;
+        self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwnKeys);
     }
 
     fn first_checkpoint(&self) -> Checkpoint {
@@ -242,8 +259,10 @@ impl Machine {
         Checkpoint {
             counter: 1,
             position: Position::First(Scan::new(1)),
+            last_change: None,
             source: source.unwrap_or(SourceIdentity { cluster: ClusterId(0), term: 0, applied: 0 }),
-            config: self.settings.config.clone(),
+            // The key `configs` is not written yet.
+            config: StoredConfig::Inline(self.settings.config.clone()),
             policy: self.policy,
             checked_through: 0,
         }
@@ -253,15 +272,13 @@ impl Machine {
         let read = if answer.succeeded { answer.read().into_iter().next().flatten() } else { None };
         let Some(stored) = read else {
             // Another agent or mirror was faster.
-            self.read_own_keys_again();
-            self.own.cluster = 0;
-            return self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwnKeys);
+            return self.read_own_keys_again();
         };
         if let Some(claims) = self.own.claims.as_mut().filter(|claims| claims.modified == 0) {
             claims.modified = answer.revision;
         }
         match Checkpoint::parse(&stored.value) {
-            Ok(checkpoint) => self.run_from(checkpoint, stored, answer.revision),
+            Ok(checkpoint) => self.run_from(checkpoint, &stored, answer.revision),
             Err(problem) => {
                 let key = shown(&self.settings.id.key("checkpoint"));
                 self.stop(Stop::Unreadable { key, problem: problem.to_string() });
@@ -270,51 +287,51 @@ impl Machine {
     }
 
     /// Continues from a checkpoint, at a revision of the target.
-    pub(super) fn run_from(&mut self, checkpoint: Checkpoint, stored: OwnKey, revision: i64) {
-        // A checkpoint without `checked_through` means that earlier revisions were never checked.
-        let checked_through =
-            if checkpoint.checked_through > 0 { checkpoint.checked_through } else { revision };
-        self.foreign.begin(checked_through, revision);
-        let mismatch =
-            self.sample.as_ref().and_then(|sample| source_mismatch(baseline_of(&checkpoint), sample));
-        self.policy = self.settings.policy.unwrap_or(checkpoint.policy);
-        let config_changed = checkpoint.config != self.settings.config;
-        let old_config = checkpoint.config.clone();
-        let position = checkpoint.position.clone();
-        let counter = checkpoint.counter;
+    pub(super) fn run_from(&mut self, checkpoint: Checkpoint, stored: &OwnKey, revision: i64) {
+        self.is_owner = true;
         let checkpoint_is_unchanged = self.stored.as_ref().is_some_and(|(_, value)| *value == stored.value);
         let keeps_watch = self.link == Link::Watching && checkpoint_is_unchanged;
         if !keeps_watch {
             // The first sample may be outdated by now.
             self.forget_watch();
         }
-        self.checkpoint_revision = stored.modified;
-        self.stored = Some((checkpoint, stored.value));
-        self.position = position;
-        // Evaluated before the position changes: a plan's hash contains the checkpoint that the user has seen.
-        let approved = self.is_approved();
-        if !approved && let Some(why) = mismatch.clone() {
+        if self.stored.as_ref().is_some_and(|(read, _)| read.config != checkpoint.config) {
+            // The former agent has begun another configuration since the count.
+            self.clearance = None;
+        }
+        self.begin_foreign_checks(&checkpoint, stored.modified, revision);
+        let is_edited = !checkpoint.config.is(&self.settings.config);
+        self.position = checkpoint.position.clone();
+        if let Err(stop) = self.accept_checkpoint(checkpoint, stored) {
+            return self.stop(*stop);
+        }
+        if let Some(why) = self.sample.as_ref().and_then(|sample| self.reason_to_count(sample)) {
+            self.forget_watch();
             return self.start_counting(why);
         }
         self.stage = Stage::Running;
-        // The last transaction of the earlier run may have added keys that the cursor does not cover yet.
-        if let Position::First(scan) | Position::Resync(scan) = &mut self.position
-            && !scan.written.contains(&stored.modified)
-        {
-            scan.written.push(stored.modified);
-        }
-        if config_changed || mismatch.is_some() || self.settings.resync {
-            let why = match (&mismatch, config_changed) {
-                (Some(_), _) => "another source, or an older one, was approved",
-                (None, true) => "mappings, patterns or leases were changed",
-                (None, false) => "it was asked for",
-            };
-            self.begin_scan(&old_config, counter + 1, why);
+        self.has_added_keys = self.adds_keys();
+        self.update_records(stored.modified);
+        let clearance = self.clearance.take();
+        let approval = clearance.and_then(|clearance| clearance.approval).or_else(|| self.approved_plan());
+        // The findings of an interrupted scan are lost, so it begins again if it can have any.
+        let may_have_findings = self.ledger.foreign.last() > 0 || !self.ledger.former.is_empty();
+        let why = if let Some(clearance) = clearance {
+            Some(clearance.why)
+        } else if is_edited {
+            Some(EDITED)
+        } else if approval.is_some() {
+            Some("a plan was approved")
+        } else if self.settings.resync {
+            Some("it was asked for")
+        } else {
+            (self.position.scan().is_some() && may_have_findings).then_some(self.scan_start.0)
+        };
+        match why {
+            Some(why) => self.begin_scan(why, approval),
+            None => self.resume(),
         }
         self.check_leases_at_start();
-        if approved && let Position::First(scan) | Position::Resync(scan) = &mut self.position {
-            scan.approved = true;
-        }
         if self.settings.mode == Mode::Once {
             self.goal = self.sample.as_ref().map(|sample| sample.head);
         }
@@ -322,51 +339,94 @@ impl Machine {
             let known = self.position.known();
             self.assembler = Assembler::new(known);
             // After an approved rewind, the revisions that the source has lost are no lower limit any more.
-            self.highest_source_revision = if mismatch.is_some() { 0 } else { known };
+            self.highest_source_revision = known;
             self.switches_endpoint = false;
         }
     }
 
-    /// Starts a scan with the current configuration. `old` is the configuration of the position, and `began` the counter
-    /// of the scan's first checkpoint.
-    pub(super) fn begin_scan(&mut self, old: &Config, began: u64, why: &'static str) {
-        self.stats.scans += 1;
-        self.scan_start = (why, self.stats);
-        self.scan.forget();
-        self.counts = super::Counts::default();
-        self.foreign.scan_begins();
-        self.drop_waiting();
-        // An approval covers only the keys that its plan has counted.
-        let is_same_config = *old == self.settings.config;
-        let restarted = |scan: &Scan| Scan {
-            owned: owned_after(scan, old),
-            cursor: None,
-            revision: 0,
-            approved: scan.approved && is_same_config,
-            ..scan.clone()
-        };
-        self.position = match &self.position {
-            Position::Stream { .. } => {
-                let owned = vec![Area { config: old.clone(), below: None }];
-                Position::Resync(Scan { owned, ..Scan::new(began) })
-            }
-            Position::First(scan) => Position::First(restarted(scan)),
-            Position::Resync(scan) => Position::Resync(restarted(scan)),
-        };
+    /// `written` is the revision of the checkpoint, and `revision` one at which this run is the owner.
+    fn begin_foreign_checks(&mut self, checkpoint: &Checkpoint, written: i64, revision: i64) {
+        let recorded = checkpoint.checked_through.max(self.ledger.checked_through);
+        // Without any record, earlier revisions were never checked.
+        let recorded = if recorded > 0 { recorded } else { revision };
+        // Keys that an edit adds were not checked before the count.
+        let counted = self.clearance.map_or(recorded, |clearance| clearance.target_revision);
+        self.foreign.begin(recorded.min(counted));
+        if self.ledger.checked_through > counted {
+            self.due_records.insert(Record::Ledger);
+        }
+        self.foreign.wrote(written);
+        self.foreign.saw(revision);
+        self.stats.foreign = self.stats.foreign.max(self.ledger.write_count);
     }
 
-    /// Reads both sides without writing, and then stops with the number of differences.
-    pub(super) fn start_counting(&mut self, why: CountReason) {
-        // If a page of a scan is the reason, the differences are counted from that page on; otherwise from the start.
-        if !matches!(why, CountReason::TargetDiffers | CountReason::PruneGuard) {
-            self.counts = super::Counts::default();
-            self.scan.forget();
-            self.position = match &self.position {
-                Position::Stream { .. } => Position::Resync(Scan::new(0)),
-                Position::First(_) | Position::Resync(_) => Position::First(Scan::new(0)),
-            };
+    /// Brings the ledger and the key `configs` up to date. `written` is the revision of the checkpoint.
+    fn update_records(&mut self, written: i64) {
+        let mut ledger = Ledger { approval: self.running_approval(), ..self.ledger.clone() };
+        let current = &self.settings.config;
+        let ignores_more =
+            |former: &&Config| current.ignore.iter().any(|pattern| !former.ignore.contains(pattern));
+        let mut configs = self.configs.clone();
+        for former in self.owned.whole_configs().filter(ignores_more) {
+            let config = configs.insert(former);
+            ledger.former.retain(|earlier| earlier.config != config);
+            ledger.former.push(FormerConfig { config, through: written });
         }
-        self.stage = Stage::Counting(why);
+        ledger.former.drain(..ledger.former.len().saturating_sub(MAX_FORMER_CONFIGS));
+        configs.insert(current);
+        let stored = self.stored.iter().flat_map(|(stored, _)| {
+            let areas = stored.position.scan().into_iter().flat_map(|scan| &scan.owned);
+            areas.map(|area| &area.config).chain([&stored.config])
+        });
+        let formers = self.ledger.former.iter().chain(&ledger.former).map(|former| &former.config);
+        configs.retain(&stored.chain(formers).chain([&self.config]).collect::<Vec<_>>());
+        if configs != self.configs {
+            self.configs = configs;
+            self.due_records.insert(Record::Configs);
+        }
+        self.set_ledger(ledger);
+    }
+
+    /// Continues at the stored position.
+    fn resume(&mut self) {
+        if let Position::First(scan) | Position::Resync(scan) = &mut self.position {
+            scan.owned = vec![Area { config: self.config.clone(), below: None }];
+            let began_at =
+                if scan.cursor.is_none() { self.foreign.newest } else { self.foreign.checked_through };
+            self.begin_review(began_at);
+        }
+    }
+
+    /// Starts a scan with the current configuration, all of whose keys belong to the mirror from now on.
+    pub(super) fn begin_scan(&mut self, why: &'static str, approval: Option<Approval>) {
+        let is_first = matches!(self.position, Position::First(_));
+        self.stats.scans += u64::from(!is_first);
+        self.scan_start = (why, self.stats);
+        self.scan.forget();
+        self.counts = Counts::default();
+        self.drop_waiting();
+        let began = self.counter() + 1;
+        let mut scan = match (self.position.scan(), approval) {
+            (_, Some(approval)) => {
+                self.approved_through = self.approved_through.max(approval.through);
+                self.set_ledger(Ledger {
+                    approval: Some(Approval { scan: began, ..approval }),
+                    ..self.ledger.clone()
+                });
+                Scan { approved: approval.covers == Covers::All, ..Scan::new(began) }
+            }
+            (Some(scan), None) => {
+                // An approval covers only the keys that its plan has counted.
+                let is_same_config =
+                    self.stored.as_ref().is_some_and(|(stored, _)| stored.config.is(&self.settings.config));
+                let approved = scan.approved && (is_same_config || self.ledger.approval.is_some());
+                Scan { deleted: scan.deleted, approved, ..Scan::new(scan.began) }
+            }
+            (None, None) => Scan::new(began),
+        };
+        scan.owned = vec![Area { config: self.config.clone(), below: None }];
+        self.position = if is_first { Position::First(scan) } else { Position::Resync(scan) };
+        self.begin_review(self.foreign.newest);
     }
 }
 

@@ -5,9 +5,9 @@
 
 use quorate_etcd::ClusterId;
 
-use super::{Command, Machine, SourceSample, Stop, TargetRequest};
+use super::{Machine, SourceSample, Stop};
 use crate::config::claims_key;
-use crate::engine::transaction::{Guard, Lease, Node, Transaction, TxnAnswer};
+
 use crate::store::checkpoint::{Claim, Claims, claims_text, parse_claims};
 use crate::store::loop_detection::{find_loop, kept, origins};
 use crate::store::origin::{Hop, Origin};
@@ -16,7 +16,10 @@ use crate::text::shown;
 impl Machine {
     /// A reason to stop, if keys of the target would return to it.
     pub(super) fn replication_loop(&self, sample: &SourceSample) -> Option<Stop> {
-        find_loop(ClusterId(self.own.cluster), self.origins(sample)).map(Stop::ReplicationLoop)
+        let mut origins = self.origins(sample);
+        // The source itself is not the target, even if it has the same cluster ID.
+        origins.retain(|origin| origin.path.len() > 1);
+        find_loop(ClusterId(self.own.cluster), origins).map(Stop::ReplicationLoop)
     }
 
     fn origins(&self, sample: &SourceSample) -> Vec<Origin> {
@@ -50,44 +53,5 @@ impl Machine {
         }
         claims.insert(id.to_owned(), own_claim);
         Ok(Some(claims_text(&claims)))
-    }
-
-    /// Sends the updated claim if its origins have changed. Returns `false` if there was nothing to do.
-    pub(super) fn update_claim(&mut self) -> bool {
-        if !std::mem::take(&mut self.claim_due) {
-            return false;
-        }
-        let claims = match self.updated_claims() {
-            Ok(None) => return false,
-            Ok(Some(claims)) => claims,
-            Err(stop) => {
-                self.stop(*stop);
-                return true;
-            }
-        };
-        let owner = self.settings.id.key("owner");
-        let modified = self.own.claims.as_ref().map_or(0, |stored| stored.modified);
-        let read = [Node::Get(owner.clone()), Node::Get(claims_key())];
-        let put = Node::Put { key: claims_key(), value: claims, lease: Lease::None };
-        let transaction = Transaction {
-            when: vec![Guard::Value(owner, self.owner.clone()), Guard::Modified(claims_key(), modified)],
-            then: [put].into_iter().chain(read.clone()).collect(),
-            otherwise: read.to_vec(),
-        };
-        self.ask_target(TargetRequest::UpdateClaim, Command::Commit(transaction));
-        true
-    }
-
-    pub(super) fn on_claim_answer(&mut self, answer: &TxnAnswer) {
-        let mut read = answer.read().into_iter();
-        let owner = read.next().flatten();
-        let claims = read.next().flatten();
-        if owner.is_none_or(|owner| owner.value != self.owner) {
-            return self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwnKeys);
-        }
-        self.own.claims = claims;
-        // Another mirror was faster, or an earlier attempt succeeded and its answer was lost. The current claims show
-        // which.
-        self.claim_due |= !answer.succeeded;
     }
 }

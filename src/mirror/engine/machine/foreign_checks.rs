@@ -1,16 +1,18 @@
 //! When the machine checks for foreign writes (`foreign.rs`).
 
 use super::foreign::{
-    CHECK_TICKS, GapCheck, MAX_CHECK_REVISIONS, REPAIR_TICKS, RunningCheck, UnrepairedWrites,
+    CHECK_TICKS, GapCheck, MAX_CHECK_REVISIONS, MAX_NAMED_KEYS, REPAIR_TICKS, RunningCheck, UnrepairedWrites,
 };
 use super::{Command, Machine};
+use crate::engine::plan::short_name;
 use crate::store::checkpoint::Position;
+use crate::store::ledger::ForeignWrite;
 
 impl Machine {
     /// Requests a check of a gap, at most once a second.
     pub(super) fn check_gap(&mut self) {
         let foreign = &mut self.foreign;
-        if foreign.checked_through == foreign.newest
+        if foreign.checked_through >= foreign.newest
             || foreign.running_check.is_some()
             || self.ticks < foreign.check_at
         {
@@ -24,22 +26,38 @@ impl Machine {
         self.commands.push(Command::CheckGap { number: foreign.last_check_id, from, through });
     }
 
-    pub(super) fn on_gap_checked(&mut self, number: u64, gap: GapCheck) {
+    pub(super) fn on_gap_checked(&mut self, number: u64, gap: &GapCheck) {
         let foreign = &mut self.foreign;
         let Some(RunningCheck { through, .. }) = foreign.running_check.take_if(|check| check.id == number)
         else {
             return;
         };
-        self.stats.foreign += gap.writes;
-        let first_unchecked = (gap.unknown && self.settings.repair).then_some(foreign.checked_through + 1);
-        let first = gap.first.or(first_unchecked);
-        let found = UnrepairedWrites { writes: gap.writes, keys: gap.keys, first };
-        if self.position.scan().is_some() {
-            foreign.during_scan.add(found);
+        let through = through.max(gap.compacted.min(foreign.newest));
+        // A scan that has ended meanwhile has dealt with earlier writes.
+        let is_new = |(revision, _): &&(i64, Vec<u8>)| *revision > foreign.checked_through;
+        let found: Vec<_> = gap.revisions.iter().filter(is_new).collect();
+        let ranges = if gap.unknown {
+            foreign.gaps(through)
         } else {
-            foreign.unrepaired.add(found);
+            found.iter().map(|(revision, _)| (*revision, *revision)).collect()
+        };
+        if !ranges.is_empty() {
+            foreign.recorded_through.get_or_insert(foreign.checked_through);
+            self.ledger.foreign.add(ranges);
         }
-        foreign.checked_through = through.max(gap.compacted.min(foreign.newest)).max(foreign.checked_through);
+        if !found.is_empty() {
+            self.ledger.write_count += gap.writes;
+        }
+        for (revision, key) in found {
+            self.ledger.name_write(ForeignWrite { revision: *revision, key: short_name(key) });
+        }
+        self.stats.foreign += gap.writes;
+        foreign.advance_to(through);
+    }
+
+    pub(super) fn unrepaired_writes(&self) -> UnrepairedWrites {
+        let keys = self.ledger.writes.iter().take(MAX_NAMED_KEYS).map(|write| write.key.clone());
+        UnrepairedWrites { writes: self.ledger.write_count, keys: keys.collect() }
     }
 
     pub(super) fn on_gap_check_lost(&mut self, number: u64) {
@@ -49,7 +67,9 @@ impl Machine {
     /// Returns whether a scan is due that repairs other clients' writes. If so, the next one is postponed.
     pub(super) fn take_due_repair(&mut self) -> bool {
         let streams = matches!(self.position, Position::Stream { .. });
-        let wanted = self.settings.repair && streams && self.foreign.unrepaired.first.is_some();
+        let wanted = self.settings.repair
+            && streams
+            && (self.ledger.has_unscanned_writes() || self.ledger.disputed.is_some());
         let is_due = wanted && self.ticks >= self.foreign.repair_at;
         if is_due {
             self.foreign.repair_at = self.ticks + REPAIR_TICKS;

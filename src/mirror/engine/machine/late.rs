@@ -12,7 +12,7 @@
 
 use super::Machine;
 use crate::engine::transaction::{Guard, Lease, Node};
-use crate::store::checkpoint::{Checkpoint, Position};
+use crate::store::checkpoint::Checkpoint;
 
 /// Transactions are halved five times at most: 32 KiB take a few seconds on the slowest network that is expected.
 const MAX_SHRINK_FACTOR: usize = 32;
@@ -30,14 +30,10 @@ impl Machine {
         true
     }
 
-    /// Replaces the running transaction by its withdrawal. `modified` is the target revision of the stored checkpoint.
-    pub(super) fn withdraw(&mut self, modified: i64) {
+    /// Replaces the running transaction by its withdrawal.
+    pub(super) fn withdraw(&mut self) {
         let (Some(flight), Some((stored, _))) = (&mut self.in_flight, &self.stored) else { return };
-        let mut next = Checkpoint { counter: flight.next.counter, ..stored.clone() };
-        // After a crash, the keys that were added with the stored checkpoint must still count as the mirror's.
-        if let Position::First(scan) | Position::Resync(scan) = &mut next.position {
-            scan.written.push(modified);
-        }
+        let next = Checkpoint { counter: flight.next.counter, ..stored.clone() };
         // The fields may equal those of the transaction: a repair ends at the position at which it began.
         let value = next.withdrawal_text();
         let key = self.settings.id.key("checkpoint");

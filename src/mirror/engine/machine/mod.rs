@@ -7,38 +7,48 @@
 //!
 //! ```text
 //! own keys ─► sample of the source ─► take over ─► scan ──► stream
-//!                 │                                 ▲          │ compacted, another configuration
-//!                 └─► another source: count, stop   └──────────┘
+//!    ▲            │ new keys, another source                   │ history is compacted or contradicted
+//!    └─ cleared ─ count ◄──────────────────────────────────────┘
+//!                 └─► stop, with a plan
 //! ```
 
 mod begin;
 mod claim;
+mod count;
 mod foreign;
 mod foreign_checks;
+mod history;
 mod late;
 mod lease_requests;
 mod leases;
 mod pages;
+mod records;
+mod review;
 mod scan;
 mod source;
 mod stream;
 mod target;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 pub(crate) use foreign::MAX_NAMED_KEYS;
 pub use foreign::{GapCheck, UnrepairedWrites};
 pub use leases::{LeaseAnswer, LeaseRequest};
 use quorate_etcd::ClusterId;
+use quorate_report::mirror::status::WaitingPlan;
 
 use super::assembler::{Assembler, Canceled, Response};
 use super::batch::Revision;
-use super::resync::{Counts, Page};
+use super::resync::{Counts, Owned, Page};
 use super::transaction::{OwnKey, Transaction, TxnAnswer};
 use crate::config::{Config, InitialSyncPolicy, Limits, MirrorId};
 use crate::keyspace::{Keyspace, Side, Span};
 use crate::stop::Stop;
-use crate::store::checkpoint::{Checkpoint, Claims, Owner, Position, Role, SiteRecord, SourceIdentity};
+use crate::store::checkpoint::{
+    Checkpoint, Claims, Owner, Position, Role, SiteRecord, SourceIdentity, Unreadable,
+};
+use crate::store::configs::{Configs, StoredConfig};
+use crate::store::ledger::{Halt, Ledger};
 
 /// Settings of one run.
 #[derive(Clone, Debug)]
@@ -68,6 +78,8 @@ pub struct RunSettings {
     pub repair: bool,
     /// Whether another agent reads the lag from the checkpoint. If so, the checkpoint follows every revision of the source.
     pub observed: bool,
+    /// Whether source and target are known to be two etcds, even if they have the same cluster ID.
+    pub shares_cluster_id: bool,
 }
 
 /// When a run stops.
@@ -79,6 +91,8 @@ pub enum Mode {
     Once,
     /// After counting what a scan would change.
     DryRun,
+    /// After finding out whether the keys that an edit adds still need an approval. Nothing is written.
+    Recheck,
 }
 
 /// A request of the machine. All except `Watch`, `RequestProgress` and `Stop` are answered by one event.
@@ -216,6 +230,18 @@ pub struct OwnKeys {
     pub site: Option<OwnKey>,
     /// The key `claims`, which all mirrors share.
     pub claims: Option<OwnKey>,
+    /// The key `configs`.
+    pub configs: Option<OwnKey>,
+    /// The key `ledger`.
+    pub ledger: Option<OwnKey>,
+}
+
+impl OwnKeys {
+    /// The configuration that a checkpoint of the same read names.
+    pub fn config_of(&self, checkpoint: &Checkpoint) -> Result<Config, Unreadable> {
+        let configs = self.configs.as_ref().map(|stored| Configs::parse(&stored.value)).transpose()?;
+        configs.unwrap_or_default().get(&checkpoint.config).cloned()
+    }
 }
 
 /// State of the source at one point in time.
@@ -249,7 +275,7 @@ pub enum SeenSite {
 enum TargetRequest {
     ReadOwnKeys,
     TakeOver,
-    UpdateClaim,
+    WriteRecord { record: records::Record, bytes: usize },
     WriteData,
     CountKeys,
     GrantHoldingLease,
@@ -264,7 +290,7 @@ enum Stage {
     TakingOver,
     /// Copies.
     Running,
-    /// Reads both sides without writing, and then stops for this reason.
+    /// Reads both sides without writing.
     Counting(CountReason),
     /// Has stopped.
     Stopped,
@@ -273,15 +299,17 @@ enum Stage {
 /// Why the machine only counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum CountReason {
-    DryRun,
-    /// The first sync has found a difference that it may not change.
-    TargetDiffers,
-    /// A scan would delete keys that need approval.
-    PruneGuard,
+    /// A dry run, or a resync with the hash that a dry run has printed.
+    Requested,
+    /// The configuration has keys that do not belong to the mirror yet. Only the target is read, until it has one of them.
+    FindAddedKeys,
+    /// The target has such keys.
+    AddedKeys,
+    /// The source has compacted history that the mirror needs.
+    Compacted,
     /// The source is another cluster: the stored ID, and the current one.
     SourceChanged(ClusterId, ClusterId),
-    /// The source's history has become shorter. The text says which value has decreased.
-    SourceRewound(String),
+    Halted(Halt),
 }
 
 /// State of the connection to the source.
@@ -342,12 +370,11 @@ enum Effect {
     Stream(usize),
     /// Of the changes before the cursor, this many revisions are done, and this many changes of the next revision.
     BeforeCursor(usize, usize),
-    /// This many of the page's differences are done.
-    Page(usize),
+
     /// This many keys were put into a range that had to be empty.
     FilledEmptyRange(usize),
-    /// This many keys were added, except those that another client has created meanwhile.
-    Added(usize),
+    /// This many of the page's operations are done, except those whose key another client has changed meanwhile.
+    Conditional(usize),
     /// Only the revision has moved, or the scan has ended.
     PositionOnly,
 }
@@ -358,8 +385,29 @@ enum Effect {
 pub struct Machine {
     settings: RunSettings,
     keyspace: Keyspace,
+    /// How checkpoints name the configuration.
+    config: StoredConfig,
     /// This run's value of the key `owner`.
     owner: Vec<u8>,
+    /// Whether this run has taken over the target.
+    is_owner: bool,
+    configs: Configs,
+    ledger: Ledger,
+    due_records: BTreeSet<records::Record>,
+    /// What belonged to the mirror when this run took over.
+    owned: Owned,
+    /// Whether the current scan has keys beside `owned`.
+    has_added_keys: bool,
+    count: count::Count,
+    clearance: Option<count::Clearance>,
+    review: review::Review,
+    /// Plans of the ledger up to this revision of the target were carried out in this run.
+    approved_through: i64,
+    history_check: Option<history::HistoryCheck>,
+    /// The source's history begins at this revision, as the last watch has shown; 0 if that is unknown.
+    source_compacted: i64,
+    /// The source has compacted history that is needed.
+    is_compacted: bool,
     limits: Limits,
     stage: Stage,
     target_request: Option<TargetRequest>,
@@ -378,15 +426,14 @@ pub struct Machine {
     /// Set while a sample is requested.
     pending_sample: Option<Baseline>,
     sample: Option<SourceSample>,
-    /// The claims in the source have changed since this mirror's claim was last checked.
-    claim_due: bool,
+
     /// Number of the current watch. Answers of earlier watches are ignored.
     watch_number: u64,
     assembler: Assembler,
     /// Source revisions that are not written to the target yet.
     waiting: VecDeque<Revision>,
     waiting_bytes: usize,
-    /// A scan must begin, because history that is needed was compacted, or keys of the target were lost.
+    /// A scan must begin, because a part of a revision is missing, or keys of the target were lost.
     needs_scan: bool,
     /// Changes of unmirrored keys have moved the source's revision since the checkpoint was written.
     has_unmirrored_changes: bool,
@@ -407,8 +454,7 @@ pub struct Machine {
     ticks: u32,
     scan: pages::Pages,
     foreign: foreign::ForeignWrites,
-    /// Target revision of the last transaction with a checkpoint.
-    checkpoint_revision: i64,
+
     /// Why the scan began, and the counters at that time.
     scan_start: (&'static str, Stats),
     /// The last completed resync.
@@ -509,6 +555,10 @@ pub struct View {
     pub synced: bool,
     /// Other clients' writes to mirrored keys in the target that are not repaired yet.
     pub foreign: UnrepairedWrites,
+    /// The plan for other clients' keys that the last scan has left as they are.
+    pub disputed: Option<WaitingPlan>,
+    /// The plan that deletes the copies which an `ignore` pattern has left behind.
+    pub leftovers: Option<WaitingPlan>,
     /// Number of target leases that are kept alive.
     pub leases: usize,
     /// The last completed resync.
@@ -520,7 +570,21 @@ impl Machine {
     pub fn start(settings: RunSettings, keyspace: Keyspace) -> (Self, Vec<Command>) {
         let owner = Owner { epoch: settings.epoch.clone(), role: Role::Agent };
         let mut machine = Self {
+            config: StoredConfig::of(&settings.config),
             owner: owner.text(),
+            is_owner: false,
+            configs: Configs::default(),
+            ledger: Ledger::default(),
+            due_records: BTreeSet::new(),
+            owned: Owned::default(),
+            has_added_keys: false,
+            count: count::Count::default(),
+            clearance: None,
+            review: review::Review::default(),
+            approved_through: 0,
+            history_check: None,
+            source_compacted: 0,
+            is_compacted: false,
             limits: settings.limits,
             policy: settings.policy.unwrap_or_default(),
             settings,
@@ -536,7 +600,7 @@ impl Machine {
             link: Link::Down,
             pending_sample: None,
             sample: None,
-            claim_due: false,
+
             watch_number: 0,
             assembler: Assembler::new(0),
             waiting: VecDeque::new(),
@@ -553,7 +617,7 @@ impl Machine {
             ticks: 0,
             scan: pages::Pages::default(),
             foreign: foreign::ForeignWrites::default(),
-            checkpoint_revision: 0,
+
             scan_start: ("the sites were switched, or an earlier scan was interrupted", Stats::default()),
             resynced: None,
             counts: Counts::default(),
@@ -598,7 +662,7 @@ impl Machine {
     pub(crate) fn has_pending_write(&self) -> bool {
         let writes = |request: &TargetRequest| match request {
             TargetRequest::TakeOver
-            | TargetRequest::UpdateClaim
+            | TargetRequest::WriteRecord { .. }
             | TargetRequest::WriteData
             | TargetRequest::GrantHoldingLease => true,
             TargetRequest::ReadOwnKeys | TargetRequest::CountKeys => false,
@@ -620,8 +684,7 @@ impl Machine {
             },
         };
         // The revision of a scan that only counts says what was read, not what the target has.
-        let has_only_counted =
-            matches!(self.stage, Stage::Counting(_) | Stage::Stopped) && self.position.scan().is_some();
+        let has_only_counted = self.stage != Stage::Running && self.position.scan().is_some();
         View {
             phase,
             revision: if has_only_counted { 0 } else { self.position.revision() },
@@ -639,7 +702,9 @@ impl Machine {
                 .stored
                 .as_ref()
                 .is_some_and(|(checkpoint, _)| !matches!(checkpoint.position, Position::First(_))),
-            foreign: self.foreign.unrepaired(),
+            foreign: self.unrepaired_writes(),
+            disputed: self.ledger.disputed.as_ref().map(|pinned| pinned.plan.clone()),
+            leftovers: self.ledger.leftovers.as_ref().map(|pinned| pinned.plan.clone()),
             leases: self.leases.count(),
             resynced: self.resynced,
         }
@@ -655,7 +720,7 @@ impl Machine {
             Event::TargetPageTooLarge(number) => self.on_target_page_too_large(number),
             Event::TargetPageLost(number) => self.on_target_page_lost(number),
             Event::TargetCount(count) => self.on_target_count(count),
-            Event::GapChecked(number, gap) => self.on_gap_checked(number, gap),
+            Event::GapChecked(number, gap) => self.on_gap_checked(number, &gap),
             Event::GapCheckLost(number) => self.on_gap_check_lost(number),
             Event::HoldingLeaseGranted => self.on_holding_lease_granted(),
             Event::Sample(sample) => self.on_sample(sample),
@@ -680,11 +745,11 @@ impl Machine {
             return;
         }
         self.advance_source();
-        if self.target_request.is_none() && !self.leases.is_awaited() {
+        if !self.leases.is_awaited() {
             self.advance_target();
         }
         self.ask_target_pages();
-        if self.stage == Stage::Running {
+        if matches!(self.stage, Stage::Running | Stage::Counting(CountReason::Compacted)) {
             self.check_gap();
         }
         self.request_wanted_leases();

@@ -7,10 +7,9 @@
 //! page.
 //!
 //! While a page is written, the next one is read on both sides. The writes do not change the next page, because two pages
-//! never share a key and no other client may write there.
+//! never share a key.
 //!
-//! Keys that the target lacks, and that no mirror has written, are added only if they are still missing. The answer
-//! shows whether they were; until then the cursor stays.
+//! A key is changed only if it is still as it was read. The answer shows whether it was; until then the cursor stays.
 //!
 //! If the target is empty in the page's range, as in most first syncs, a single condition on the whole range replaces
 //! the conditions on each key: that no key exists between the first and the last one. Then the cursor moves in the same
@@ -34,8 +33,6 @@ const INTENDED_PAGE_BYTES: usize = 4 << 20;
 pub(super) const MANY_EQUAL: u64 = 16_384;
 /// Limit of changes before the cursor that are collected at a time.
 pub(super) const MAX_CHANGES_BEFORE_CURSOR: usize = 8192;
-/// Limit of remembered target revisions of the scan's own transactions: one for each interruption.
-pub(super) const MAX_REMEMBERED_WRITES: usize = 64;
 
 /// Data that a scan has in memory.
 #[derive(Clone, Debug, Default)]
@@ -64,8 +61,6 @@ pub(super) struct Pages {
     pub(super) vacant: bool,
     /// Whether the condition of an empty range has failed once. It is not tried again.
     pub(super) was_occupied: bool,
-    /// Target revision of the last added keys.
-    pub(super) added: Option<i64>,
     /// Number of keys in the mapped part of the target, for the limit of deletes.
     pub(super) target_keys: Option<u64>,
     /// Number of source keys that were read.
@@ -115,6 +110,8 @@ pub(super) struct PageInMemory {
     pub(super) target: TargetPart,
     /// Number of lease grants that had ended when the target's keys were requested (E4).
     pub(super) grants: u64,
+    /// The page waits until other clients' writes are known up to this revision of the target.
+    pub(super) awaited_check: i64,
 }
 
 /// The target's keys in the range of a source page.

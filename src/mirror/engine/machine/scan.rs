@@ -1,20 +1,16 @@
 //! A scan, page by page (`pages.rs`).
 
-use std::collections::VecDeque;
-
 use super::pages::{
-    Bound, FIRST_PAGE_KEYS, MANY_EQUAL, MAX_CHANGES_BEFORE_CURSOR, MAX_REMEMBERED_WRITES, PageInMemory,
-    PageRequest, PendingOp, TargetPart,
+    Bound, FIRST_PAGE_KEYS, MANY_EQUAL, MAX_CHANGES_BEFORE_CURSOR, PageInMemory, PageRequest, PendingOp,
+    TargetPart,
 };
-use super::{Command, CountReason, Effect, Link, Machine, Stage, Stop, TargetRequest};
-use crate::config::allowed_deletes;
+use super::review::ComparedPage;
+use super::{Command, Effect, Link, Machine, Stage, Stop, TargetRequest};
 use crate::engine::batch::{Revision, fitting, gather};
-use crate::engine::resync::{
-    Difference, Differing, Nameless, Owned, Page, PageEntry, behind, compare, remedy,
-};
+use crate::engine::resync::{Differing, Nameless, Page, PageEntry, behind, compare};
 use crate::engine::transaction::Op;
 use crate::keyspace::{Side, Span, next_key};
-use crate::store::checkpoint::{Position, Scan};
+use crate::store::checkpoint::{LastChange, Position, Scan};
 
 impl Machine {
     /// Requests the next source page, or the one after it.
@@ -35,6 +31,9 @@ impl Machine {
         }
         self.scan.number += 1;
         self.scan.requested = Some(PageRequest { number: self.scan.number, place, span: span.clone() });
+        if self.reads_only_target() {
+            return self.on_source_page(self.scan.number, Page::default());
+        }
         self.commands.push(Command::ReadSource(self.scan.number, span, self.scan.keys));
     }
 
@@ -45,7 +44,9 @@ impl Machine {
             return;
         };
         let max_keys = if self.counts.equal < MANY_EQUAL { self.limits.page_keys } else { Page::MOST_KEYS };
-        self.scan.adapt(&page, max_keys);
+        if !self.reads_only_target() {
+            self.scan.adapt(&page, max_keys);
+        }
         self.scan.source_keys_read += page.entries.len() as u64;
         let end = match page.entries.last() {
             Some(entry) if page.more => Some(next_key(&entry.key)),
@@ -62,6 +63,7 @@ impl Machine {
             last,
             target: TargetPart::Unknown,
             grants: 0,
+            awaited_check: 0,
         };
         if self.scan.page.is_none() {
             self.scan.page = Some(in_memory);
@@ -146,6 +148,9 @@ impl Machine {
     }
 
     pub(super) fn on_target_page(&mut self, number: u64, page: Page) {
+        if self.reads_only_target() {
+            self.scan.adapt(&page, Page::MOST_KEYS);
+        }
         if let Some(awaiting) = self.page_awaiting(number) {
             awaiting.target = TargetPart::Known(page);
         }
@@ -226,10 +231,11 @@ impl Machine {
     /// Compares the page with the target's keys, once those have arrived.
     fn compare_page(&mut self) {
         let Some(scan) = self.position.scan().cloned() else { return };
-        let Some(mut page) = self.scan.page.take_if(|page| matches!(page.target, TargetPart::Known(_)))
-        else {
-            return;
+        let checked_through = self.foreign.checked_through;
+        let is_ready = |page: &mut PageInMemory| {
+            matches!(page.target, TargetPart::Known(_)) && page.awaited_check <= checked_through
         };
+        let Some(mut page) = self.scan.page.take_if(is_ready) else { return };
         let TargetPart::Known(target) = std::mem::replace(&mut page.target, TargetPart::Compared) else {
             return;
         };
@@ -248,66 +254,66 @@ impl Machine {
         };
         let before = |entry: &PageEntry| bound.as_ref().is_none_or(|bound| entry.key < *bound);
         let count_before_bound = page.entries.iter().take_while(|entry| before(entry)).count();
-        let source: Vec<PageEntry> = page.entries.drain(..count_before_bound).collect();
+        let (source, _) = page.entries.make_contiguous().split_at(count_before_bound);
         let leases = self.settings.config.leases;
         let holding = self.settings.id.holding_leases();
-        self.scan.vacant = target.entries.is_empty() && !self.scan.was_occupied;
-        let compared = match compare(&self.keyspace, leases, holding, &source, &target.entries) {
+        let compared = match compare(&self.keyspace, leases, holding, source, &target.entries) {
             Ok(compared) => compared,
             Err(Nameless(key)) => return self.stop(Stop::Nameless(key)),
         };
+        page.awaited_check = self.revision_to_check(&compared.differing, target.revision);
+        if page.awaited_check > checked_through {
+            self.foreign.saw(page.awaited_check);
+            self.foreign.check_at = 0;
+            self.scan.page = Some(PageInMemory { target: TargetPart::Known(target), ..page });
+            return;
+        }
+        let source: Vec<PageEntry> = page.entries.drain(..count_before_bound).collect();
+        self.scan.vacant = target.entries.is_empty() && !self.scan.was_occupied;
         self.counts.equal += compared.equal;
-        self.learn_leases(compared.leases);
         self.counts.add(&compared.differing);
-        let is_last_page = page.last && !target.more;
-        let bound_after =
-            if is_last_page { Bound::End } else { Bound::Key(bound.clone().unwrap_or_default()) };
+        let is_last = page.last && !target.more;
+        let bound_after = if is_last { Bound::End } else { Bound::Key(bound.clone().unwrap_or_default()) };
+        let start = page.span.start.clone();
         if target.more {
             page.target = TargetPart::Unknown;
-            page.span.start = bound.unwrap_or_default();
+            page.span.start = bound.clone().unwrap_or_default();
         }
         self.scan.page = Some(page);
-        if self.stage == Stage::Running {
-            match self.remedies(&scan, compared.differing, is_last_page) {
-                Ok(pending) => {
-                    self.scan.pending = pending;
-                    self.scan.bound = Some(bound_after);
-                    return self.write_page(&scan);
-                }
-                Err(why) => self.start_counting(why),
+        if self.stage != Stage::Running {
+            self.drop_compared();
+            self.count_page(&target.entries, &compared.differing, bound_after);
+            return self.advance_target();
+        }
+        self.learn_leases(compared.leases);
+        let page = ComparedPage {
+            start: &start,
+            end: bound.as_deref(),
+            source: &source,
+            target: &target.entries,
+            differing: compared.differing,
+            is_last,
+        };
+        match self.review_page(&scan, page) {
+            Ok(pending) => {
+                self.scan.pending = pending;
+                self.scan.bound = Some(bound_after);
+                self.write_page(&scan);
+            }
+            Err(why) => {
+                self.start_counting(why);
+                self.advance_target();
             }
         }
-        self.counted_through(bound_after);
     }
 
-    /// The operations for all differences, or the reason why none is allowed: one difference without permission refuses
-    /// them all.
-    fn remedies(
-        &self,
-        scan: &Scan,
-        differing: Vec<Differing>,
-        is_last_page: bool,
-    ) -> Result<VecDeque<PendingOp>, CountReason> {
-        // The patterns were valid when the checkpoint was written.
-        let owned = Owned::new(scan).map_err(|_| CountReason::TargetDiffers)?;
-        let mut pending = VecDeque::with_capacity(differing.len());
-        let mut deletes = scan.deleted;
-        let leases = self.settings.config.leases;
-        for key in differing {
-            let op = remedy(&key, &owned, self.policy, leases).ok_or(CountReason::TargetDiffers)?;
-            let is_counted_delete =
-                key.difference == Difference::Extra && owned.has(&key.target, key.modified);
-            deletes += u64::from(is_counted_delete);
-            let is_source_empty = self.scan.source_keys_read == 0 && is_last_page && scan.cursor.is_none();
-            let too_many = deletes > allowed_deletes(self.scan.target_keys.unwrap_or(0));
-            let deleting = key.difference == Difference::Extra;
-            if deleting && !scan.approved && (is_source_empty || too_many) {
-                return Err(CountReason::PruneGuard);
-            }
-            let op = if self.scan.vacant { op.unconditional() } else { op };
-            pending.push_back(PendingOp { source_key: key.key, op, is_counted_delete });
+    /// The revision up to which other clients' writes must be known, to decide about these differences of a page that was read at
+    /// `revision`.
+    fn revision_to_check(&self, differing: &[Differing], revision: i64) -> i64 {
+        if self.stage == Stage::Running {
+            return differing.iter().map(|key| key.modified).max().unwrap_or(0);
         }
-        Ok(pending)
+        if differing.iter().any(|key| self.was_copied_before(key)) { revision } else { 0 }
     }
 
     /// Writes as many of the page's differences as fit into a transaction.
@@ -321,43 +327,34 @@ impl Machine {
         let deleted =
             self.scan.pending.iter().take(count).filter(|pending| pending.is_counted_delete).count() as u64;
         let scan = Scan { deleted: scan.deleted + deleted, ..scan.clone() };
-        if ops.iter().any(|op| matches!(op, Op::Add { .. })) {
+        if !self.scan.vacant {
             let position = self.position_with(scan);
-            return self.commit(ops, position, Effect::Added(count));
+            return self.commit(ops, position, Effect::Conditional(count));
         }
-        let effect = if self.scan.vacant { Effect::FilledEmptyRange(count) } else { Effect::Page(count) };
-        match (self.scan.pending.get(count), bound) {
-            (None, Bound::End) => self.finish_scan(ops, scan.revision, effect),
-            (None, Bound::Key(key)) => {
-                let position = self.position_with(Scan { cursor: Some(key), ..scan });
-                self.commit(ops, position, effect);
-            }
-            (Some(PendingOp { source_key: key, .. }), _) => {
-                let position = self.position_with(Scan { cursor: Some(key.clone()), ..scan });
-                self.commit(ops, position, effect);
-            }
-        }
+        let effect = Effect::FilledEmptyRange(count);
+        let cursor = match (self.scan.pending.get(count), bound) {
+            (None, Bound::End) => return self.finish_scan(ops, scan.revision, effect),
+            (None, Bound::Key(key)) => key,
+            (Some(PendingOp { source_key, .. }), _) => source_key.clone(),
+        };
+        let position = self.position_with(Scan { cursor: Some(cursor), ..scan });
+        self.commit(ops, position, effect);
     }
 
     pub(super) fn done_with_page(&mut self, done: usize) {
         self.scan.pending.drain(..done.min(self.scan.pending.len()));
     }
 
-    /// Handles added keys. If one of them existed already, or if that is unknown, the page is read again.
-    pub(super) fn done_adding(&mut self, done: usize, revision: i64, all_were_added: bool) {
-        let (Position::First(scan) | Position::Resync(scan)) = &mut self.position else { return };
-        scan.written.push(revision);
-        let surplus = scan.written.len().saturating_sub(MAX_REMEMBERED_WRITES);
-        scan.written.drain(..surplus);
-        if !all_were_added {
+    /// Moves the cursor past operations with conditions. If one of those has failed, or if that is unknown, the page is read again.
+    pub(super) fn done_with_conditional(&mut self, done: usize, all_took_effect: bool) {
+        if !all_took_effect {
             return self.scan.forget();
         }
-        self.scan.pending.drain(..done.min(self.scan.pending.len()));
-        if let Some(PendingOp { source_key: next, .. }) = self.scan.pending.front() {
-            scan.cursor = Some(next.clone());
-            scan.written.pop();
-        } else {
-            self.scan.added = Some(revision);
+        self.done_with_page(done);
+        if let (Some(next), Position::First(scan) | Position::Resync(scan)) =
+            (self.scan.pending.front(), &mut self.position)
+        {
+            scan.cursor = Some(next.source_key.clone());
         }
     }
 
@@ -370,9 +367,6 @@ impl Machine {
                 self.drop_compared();
                 if let Position::First(scan) | Position::Resync(scan) = &mut self.position {
                     scan.cursor = Some(key.clone());
-                    // The cursor now covers these keys.
-                    let added = self.scan.added.take();
-                    scan.written.retain(|revision| Some(*revision) != added);
                 }
                 self.advance_scan();
             }
@@ -383,36 +377,12 @@ impl Machine {
         self.scan.page.take_if(|page| matches!(page.target, TargetPart::Compared));
     }
 
+    /// Ends the scan, after the ledger has its results. `ops` only fill an empty range.
     fn finish_scan(&mut self, ops: Vec<Op>, revision: i64, effect: Effect) {
-        self.commit(ops, Position::Stream { revision, offset: 0 }, effect);
-    }
-
-    /// Continues to count, or stops with the result.
-    fn counted_through(&mut self, bound: Bound) {
-        self.drop_compared();
-        match bound {
-            Bound::Key(key) => {
-                if let Position::First(scan) | Position::Resync(scan) = &mut self.position {
-                    scan.cursor = Some(key);
-                }
-                self.advance_scan();
-            }
-            Bound::End => {
-                let Stage::Counting(why) = self.stage.clone() else { return };
-                let counts = self.counts;
-                let plan = self.plan_hash();
-                let deleted = self.stored.as_ref().and_then(|(stored, _)| stored.position.scan());
-                let deleted = deleted.map_or(0, |scan| scan.deleted);
-                self.stop(match why {
-                    CountReason::DryRun => Stop::Counted { counts, plan },
-                    CountReason::TargetDiffers => Stop::TargetDiffers(counts),
-                    CountReason::PruneGuard => Stop::PruneGuard { counts, deleted, plan },
-                    CountReason::SourceChanged(stored, seen) => {
-                        Stop::SourceChanged { stored, seen, counts, plan }
-                    }
-                    CountReason::SourceRewound(what) => Stop::SourceRewound { what, counts, plan },
-                });
-            }
+        self.end_review();
+        if !self.write_due_record() {
+            let last_change = LastChange { scanned: revision, ..self.review.newest_put };
+            self.commit_stream(ops, Position::Stream { revision, offset: 0 }, Some(last_change), effect);
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use quorate_etcd::error::EtcdError;
 
+use super::records::Record;
 use super::{
     Assembler, Baseline, Canceled, Command, CountReason, Link, Machine, Response, Revision, SourceSample,
     Stage, Stop, TargetRequest, Watchers,
@@ -13,6 +14,7 @@ use crate::client::quirks::progress_is_exact;
 use crate::engine::batch::KeyChange;
 use crate::keyspace::{Fate, Side};
 use crate::store::checkpoint::Checkpoint;
+use crate::store::ledger::Halt;
 
 /// Ticks between two samples: one second.
 const SAMPLE_TICKS: u32 = 10;
@@ -30,7 +32,7 @@ impl Machine {
             let elsewhere = std::mem::take(&mut self.switches_endpoint);
             self.request_sample(elsewhere);
         }
-        if self.link == Link::Up && self.stage == Stage::Running && !self.needs_scan {
+        if self.link == Link::Up && self.stage == Stage::Running && !self.needs_scan && !self.is_compacted {
             self.open_watch();
         }
         let scans = matches!(self.stage, Stage::Counting(_)) || self.position.scan().is_some();
@@ -70,11 +72,13 @@ impl Machine {
                 return self.stop(Stop::Site(problem));
             }
             if let Some(why) = source_mismatch(baseline, &sample) {
-                self.start_counting(why);
+                self.sample = Some(sample);
+                self.forget_watch();
+                return self.start_counting(why);
             }
             let known_claims = self.sample.as_ref().and_then(|sample| sample.claims.as_ref());
             if known_claims != sample.claims.as_ref() {
-                self.claim_due = true;
+                self.due_records.insert(Record::Claims);
                 if let Some(stop) = self.replication_loop(&sample) {
                     return self.stop(stop);
                 }
@@ -114,12 +118,13 @@ impl Machine {
         self.link = Link::Watching;
         self.stats.watches += 1;
         let watchers = self.watchers();
+        let from = self.begin_history_check(known);
         // The watch does not begin at the next revision, because history may be compacted up to that one, and some
         // releases (`quirks.rs`) lose the deletes of the compacted revision. All events of the last known revision have
         // arrived already, so they are dropped when they come again.
         self.commands.push(Command::Watch {
             number: self.watch_number,
-            from: known.max(EMPTY_REVISION),
+            from: from.max(EMPTY_REVISION),
             watchers,
         });
     }
@@ -183,12 +188,20 @@ impl Machine {
         self.lacks_progress_answers &= response.created;
         if let Some(Canceled { compacted, reason }) = &response.canceled {
             let is_compacted = *compacted > 0 || EtcdError::of(reason) == Some(EtcdError::Compacted);
+            let compacted = *compacted;
             self.drop_source_connection();
             if is_compacted {
-                self.needs_scan = true;
-                self.switches_endpoint = false;
+                self.on_compacted(compacted);
             }
             return;
+        }
+        if let Some(what) = self.find_contradiction(&response) {
+            if self.stage == Stage::TakingOver {
+                // The stop can be recorded only after the takeover. The next watch finds the contradiction again.
+                return self.forget_watch();
+            }
+            self.forget_watch();
+            return self.start_counting(CountReason::Halted(Halt::SourceRewound(what)));
         }
         let was_ready = self.assembler.ready();
         for revision in self.assembler.take(response) {
@@ -196,6 +209,19 @@ impl Machine {
         }
         if !was_ready && self.assembler.ready() && self.trusts_progress() {
             self.commands.push(Command::RequestProgress);
+        }
+    }
+
+    /// The watch has ended because history is gone: up to this revision, or an unknown one if it is 0.
+    fn on_compacted(&mut self, compacted: i64) {
+        self.switches_endpoint = false;
+        let known = self.assembler.known();
+        let began_earlier = self.history_check.take().is_some_and(|check| check.from < known);
+        if began_earlier && compacted <= known {
+            // Only history that the check wanted to read again is gone.
+            self.source_compacted = if compacted > 0 { compacted } else { known };
+        } else {
+            self.is_compacted = true;
         }
     }
 
@@ -280,8 +306,9 @@ pub(super) fn source_mismatch(baseline: Baseline, sample: &SourceSample) -> Opti
         Some(("its term", to_signed(stored.term), to_signed(seen.term))),
     ];
     let decreased = counters.into_iter().flatten().find(|(_, before, now)| now < before);
-    decreased
-        .map(|(what, before, now)| CountReason::SourceRewound(format!("{what} was {before} and is {now}")))
+    decreased.map(|(what, before, now)| {
+        CountReason::Halted(Halt::SourceRewound(format!("{what} was {before} and is {now}")))
+    })
 }
 
 /// What a checkpoint has recorded about the source.

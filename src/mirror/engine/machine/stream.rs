@@ -3,10 +3,11 @@
 //! Otherwise the mirror could lose its place: if no mirrored key changes while clients write other keys, the stored
 //! revision is compacted in the source at some point.
 
+use super::history::last_change_of;
 use super::{Effect, Link, Machine, Mode, Stop};
 use crate::config::QUIET_REVISIONS;
 use crate::engine::batch::gather;
-use crate::store::checkpoint::Position;
+use crate::store::checkpoint::{LastChange, Position};
 
 /// Ticks without an answer of the watch before a [confirming scan](Machine::needs_confirming_scan): one second.
 const QUIET_TICKS: u32 = 10;
@@ -28,7 +29,9 @@ impl Machine {
         let revision =
             if takes_all_waiting { batch.revision.max(self.assembler.known()) } else { batch.revision };
         let position = Position::Stream { revision, offset: batch.offset };
-        self.commit(batch.ops, position, Effect::Stream(batch.done));
+        let last_done = batch.done.checked_sub(1).and_then(|last| self.waiting.get(last));
+        let last_change = last_done.and_then(last_change_of).or_else(|| self.stored_last_change());
+        self.commit_stream(batch.ops, position, last_change, Effect::Stream(batch.done));
     }
 
     /// With [`Mode::Once`], whether only a scan can confirm that the target has everything: the progress answers of this
@@ -53,16 +56,21 @@ impl Machine {
         let stored = self.stored.as_ref().map_or(revision, |(stored, _)| stored.position.revision());
         let is_far_ahead = known - stored >= QUIET_REVISIONS;
         if known > stored && (is_far_ahead || self.checkpoint_when_quiet || has_reached_goal) {
-            return self.commit(
-                Vec::new(),
-                Position::Stream { revision: known, offset: 0 },
-                Effect::PositionOnly,
-            );
+            let position = Position::Stream { revision: known, offset: 0 };
+            return self.commit_stream(Vec::new(), position, self.stored_last_change(), Effect::PositionOnly);
         }
         // The new position is not worth a write: after a crash the mirror learns it again.
         self.position = Position::Stream { revision: known.max(revision), offset: 0 };
-        if has_reached_goal && self.settings.mode == Mode::Once {
-            self.stop(Stop::Done);
+        let is_checking = self.history_check.is_some() && self.trusts_progress();
+        if has_reached_goal && self.settings.mode == Mode::Once && !is_checking {
+            let disputed = self.ledger.disputed.clone();
+            self.stop(
+                disputed.map_or(Stop::Done, |pinned| Stop::TargetDiffers { plan: pinned.plan, former: None }),
+            );
         }
+    }
+
+    pub(super) fn stored_last_change(&self) -> Option<LastChange> {
+        self.stored.as_ref()?.0.last_change
     }
 }

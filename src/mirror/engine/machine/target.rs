@@ -5,63 +5,73 @@
 //! before it writes anything else; then it repeats the same transaction, withdraws it (`late`), or sends none.
 
 use super::{
-    Attempt, Command, Effect, InFlightWrite, Machine, OwnKeys, Refusal, Resynced, Stage, Stop, TargetRequest,
+    Attempt, Command, CountReason, Effect, InFlightWrite, Machine, OwnKeys, Refusal, Resynced, Stage, Stop,
+    TargetRequest,
 };
 use crate::config::claims_key;
 use crate::engine::transaction::{Guard, LEAST_LEVEL, Lease, Node, Op, OwnKey, Transaction, TxnAnswer, nest};
 use crate::keyspace::next_key;
-use crate::store::checkpoint::{Checkpoint, Owner, Position, Role};
+use crate::store::checkpoint::{Checkpoint, LastChange, Owner, Position, Role};
 
 impl Machine {
     pub(super) fn advance_target(&mut self) {
-        match self.stage {
-            Stage::ReadingOwnKeys | Stage::TakingOver | Stage::Stopped => {}
-            Stage::Counting(_) => self.advance_scan(),
-            Stage::Running => {
-                if self.update_claim() {
-                    return;
-                }
-                let leases_lost = self.start_comparison_if_due();
-                let needs_scan = std::mem::take(&mut self.needs_scan);
-                let needs_confirmation = self.needs_confirming_scan();
-                if needs_scan || needs_confirmation || self.take_due_repair() {
-                    let why = match (leases_lost, needs_scan, needs_confirmation) {
-                        (true, ..) => "leases of the target were lost, or not known",
-                        (false, true, _) => "history of the source was gone",
-                        (false, false, true) => "the source is too old to confirm that nothing is missing",
-                        (false, false, false) => "others wrote to the target",
-                    };
-                    let config = self.settings.config.clone();
-                    let began = self.counter() + 1;
-                    self.return_to_stored_cursor();
-                    self.begin_scan(&config, began, why);
-                }
-                if self.position.scan().is_some() { self.advance_scan() } else { self.advance_stream() }
-            }
+        if self.target_request.is_some() || !matches!(self.stage, Stage::Running | Stage::Counting(_)) {
+            return;
         }
+        if self.stage == Stage::Running {
+            self.begin_due_scan();
+        }
+        if self.is_owner && self.write_due_record() {
+            return;
+        }
+        if self.position.scan().is_some() { self.advance_scan() } else { self.advance_stream() }
     }
 
-    /// Resets the cursor of a first sync that begins again, so that it owns only what a checkpoint records, as after a crash.
-    /// Behind a cursor that has moved in memory only, another client may have created a key.
-    fn return_to_stored_cursor(&mut self) {
-        let (Position::First(scan), Some((stored, _))) = (&mut self.position, &self.stored) else { return };
-        let recorded = if stored.config == self.settings.config { stored.position.scan() } else { None };
-        scan.cursor = recorded.and_then(|recorded| recorded.cursor.clone());
-        for revision in
-            recorded.iter().flat_map(|recorded| &recorded.written).chain([&self.checkpoint_revision])
-        {
-            if !scan.written.contains(revision) {
-                scan.written.push(*revision);
-            }
+    /// Begins a scan, or the count before it, if there is a reason.
+    fn begin_due_scan(&mut self) {
+        let streams = self.position.scan().is_none();
+        let is_compacted = std::mem::take(&mut self.is_compacted);
+        if is_compacted && streams {
+            // A source that has lost history may also have compacted the evidence.
+            self.drop_waiting();
+            return self.start_counting(CountReason::Compacted);
         }
+        let leases_lost = self.start_comparison_if_due();
+        let needs_scan = std::mem::take(&mut self.needs_scan);
+        let approval = self.approved_plan().filter(|_| streams);
+        let why = if leases_lost {
+            "leases of the target were lost, or not known"
+        } else if needs_scan || is_compacted {
+            "history of the source was gone"
+        } else if approval.is_some() {
+            "a plan was approved"
+        } else if self.needs_confirming_scan() {
+            "the source is too old to confirm that nothing is missing"
+        } else if self.take_due_repair() {
+            "others wrote to the target"
+        } else {
+            return;
+        };
+        self.begin_scan(why, approval);
     }
 
-    fn counter(&self) -> u64 {
+    pub(super) fn counter(&self) -> u64 {
         self.stored.as_ref().map_or(0, |(checkpoint, _)| checkpoint.counter)
     }
 
-    /// Writes changes together with the target's new position.
+    /// Writes changes of a scan together with its new position.
     pub(super) fn commit(&mut self, ops: Vec<Op>, position: Position, effect: Effect) {
+        self.commit_stream(ops, position, None, effect);
+    }
+
+    /// Writes changes together with the target's new position, and the last change of the source that it then has.
+    pub(super) fn commit_stream(
+        &mut self,
+        ops: Vec<Op>,
+        position: Position,
+        last_change: Option<LastChange>,
+        effect: Effect,
+    ) {
         if !self.ensure_leases(&ops) {
             return;
         }
@@ -72,10 +82,11 @@ impl Machine {
         let next = Checkpoint {
             counter: stored.counter + 1,
             position,
+            last_change,
             source: sample.identity,
-            config: self.settings.config.clone(),
+            config: self.config.clone(),
             policy: self.policy,
-            checked_through: self.foreign.last_clean_revision(),
+            checked_through: self.foreign.last_recorded_revision(),
         };
         let value = next.text();
         let owner = self.settings.id.key("owner");
@@ -90,7 +101,7 @@ impl Machine {
         let largest = ops.iter().max_by_key(|op| op.bytes()).map(|op| (op.key().to_vec(), op.bytes()));
         let changes = ops.len();
         let bytes = ops.iter().map(Op::bytes).sum();
-        let deletes = ops.iter().filter(|op| matches!(op, Op::Delete(_))).count();
+        let deletes = ops.iter().filter(|op| op.is_delete()).count();
         let mut then = nest(ops, self.limits.level);
         then.push(Node::Put { key: checkpoint.clone(), value: value.clone(), lease: Lease::None });
         let transaction =
@@ -114,7 +125,7 @@ impl Machine {
     pub(super) fn on_committed(&mut self, answer: &TxnAnswer) {
         match self.target_request.take() {
             Some(TargetRequest::TakeOver) => self.on_takeover_answer(answer),
-            Some(TargetRequest::UpdateClaim) => self.on_claim_answer(answer),
+            Some(TargetRequest::WriteRecord { record, .. }) => self.on_record_answer(record, answer),
             Some(TargetRequest::WriteData) if answer.succeeded && self.withdrawal().is_some() => {
                 self.record_withdrawn(answer.revision);
             }
@@ -152,10 +163,6 @@ impl Machine {
             // A repetition is safe: whichever of the two attempts comes first takes effect, and the other one finds a
             // new checkpoint.
             Some(stored) if Some(&stored.value) == previous_value => {
-                if self.stage != Stage::Running {
-                    self.in_flight = None;
-                    return;
-                }
                 // Owner and checkpoint were as expected, so the condition on the empty range has failed.
                 let is_occupied = answered && matches!(flight.effect, Effect::FilledEmptyRange(_));
                 if is_occupied && flight.attempt == Attempt::First {
@@ -165,10 +172,11 @@ impl Machine {
                 // A single change cannot get smaller.
                 let can_shrink = flight.changes > 1;
                 if is_occupied
+                    || self.stage != Stage::Running
                     || flight.attempt == Attempt::Refused
                     || (self.halve_size_limit() && can_shrink)
                 {
-                    self.withdraw(stored.modified);
+                    self.withdraw();
                 }
                 if let Some(flight) = &mut self.in_flight {
                     flight.attempt = Attempt::Repeated;
@@ -215,7 +223,7 @@ impl Machine {
     fn record_applied(&mut self, answer: Option<&TxnAnswer>, revision: i64) {
         let Some(flight) = self.in_flight.take() else { return };
         self.foreign.wrote(revision);
-        self.checkpoint_revision = revision;
+
         self.stats.transactions += 1;
         self.stats.operations += flight.changes as u64;
         self.stats.bytes += flight.bytes as u64;
@@ -239,10 +247,10 @@ impl Machine {
                 self.stats.split += u64::from(done == 0);
             }
             Effect::BeforeCursor(done, offset) => self.done_before_cursor(done, offset),
-            Effect::Page(done) | Effect::FilledEmptyRange(done) => self.done_with_page(done),
-            Effect::Added(done) => {
-                let all_were_added = answer.is_some_and(|answer| answer.refused_adds() == 0);
-                self.done_adding(done, revision, all_were_added);
+            Effect::FilledEmptyRange(done) => self.done_with_page(done),
+            Effect::Conditional(done) => {
+                let all_took_effect = answer.is_some_and(|answer| answer.refused_changes() == 0);
+                self.done_with_conditional(done, all_took_effect);
             }
             Effect::PositionOnly => {}
         }
@@ -255,7 +263,7 @@ impl Machine {
     /// Records the end of a scan, if `before`, the previous position, was one.
     fn scan_ended(&mut self, before: &Position) {
         if before.scan().is_some() {
-            self.foreign.scan_ends();
+            self.has_added_keys = false;
         }
         if matches!(before, Position::Resync(_)) {
             self.resynced = Some(self.resync_summary());
@@ -290,11 +298,12 @@ impl Machine {
                 self.limits.level /= 2;
             }
             (Refusal::TooManyOperations, _) => self.stop(Stop::TooFewOperations),
-            (Refusal::TooLarge, Some(TargetRequest::TakeOver | TargetRequest::UpdateClaim)) => {
-                // The refused claims are either still to be written, or `take_over` has already put them into `own`.
-                let refused = self.updated_claims().ok().flatten();
-                let stored = || self.own.claims.as_ref().map_or(0, |stored| stored.value.len());
-                let bytes = refused.map_or_else(stored, |claims| claims.len());
+            (Refusal::TooLarge, Some(TargetRequest::WriteRecord { record, bytes })) => {
+                self.stop(Stop::ValueTooLarge { key: self.record_key(record), bytes });
+            }
+            (Refusal::TooLarge, Some(TargetRequest::TakeOver)) => {
+                // `take_over` has put the refused claims into `own`.
+                let bytes = self.own.claims.as_ref().map_or(0, |stored| stored.value.len());
                 self.stop(Stop::ValueTooLarge { key: claims_key(), bytes });
             }
             (Refusal::TooLarge, _) => self.shrink_after_refusal(flight),
@@ -318,7 +327,7 @@ impl Machine {
             Some(TargetRequest::ReadOwnKeys | TargetRequest::TakeOver | TargetRequest::WriteData) => {
                 self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwnKeys);
             }
-            Some(TargetRequest::UpdateClaim) => self.claim_due = true,
+            Some(TargetRequest::WriteRecord { record, .. }) => drop(self.due_records.insert(record)),
             // Requested again when needed.
             Some(TargetRequest::CountKeys | TargetRequest::GrantHoldingLease) | None => {}
         }
@@ -330,7 +339,16 @@ impl Machine {
         }
         self.target_request = None;
         match self.stage {
-            Stage::ReadingOwnKeys => self.accept_own_keys(own),
+            Stage::ReadingOwnKeys => {
+                // After a count, a run that has been replaced meanwhile must not take over again.
+                match self
+                    .why_ownership_is_lost(own.owner.as_ref(), own.checkpoint.as_ref())
+                    .filter(|_| self.is_owner)
+                {
+                    Some(stop) => self.stop(stop),
+                    None => self.accept_own_keys(own),
+                }
+            }
             Stage::TakingOver => {
                 let is_owner = own.owner.as_ref().is_some_and(|owner| owner.value == self.owner);
                 let checkpoint = if is_owner { own.checkpoint.clone() } else { None };
@@ -338,9 +356,10 @@ impl Machine {
                     checkpoint.and_then(|stored| Some((Checkpoint::parse(&stored.value).ok()?, stored)));
                 self.own.claims.clone_from(&own.claims);
                 if let Some((checkpoint, stored)) = parsed {
-                    return self.run_from(checkpoint, stored, own.revision);
+                    return self.run_from(checkpoint, &stored, own.revision);
                 }
-                self.read_own_keys_again();
+                self.stage = Stage::ReadingOwnKeys;
+                self.forget_watch();
                 self.accept_own_keys(own);
             }
             Stage::Running | Stage::Counting(_) => {
