@@ -164,10 +164,8 @@ impl Bug {
     }
 
     /// The revision at which the machine's watches really begin.
-    pub(super) fn watch_from(self, from: i64, known: i64) -> i64 {
-        // A watch that begins earlier, to check the source's history, would show these bugs at once.
-        let is_at_known = from >= known;
-        from + i64::from(self == Self::AfterTheKnown && is_at_known) + 2 * i64::from(self == Self::OneLate)
+    pub(super) fn watch_from(self, from: i64) -> i64 {
+        from + i64::from(self == Self::AfterTheKnown) + 2 * i64::from(self == Self::OneLate)
     }
 
     /// The part of a transaction that reaches the target.

@@ -353,7 +353,10 @@ fn act(pair: &mut Pair, seen: &mut Coverage) {
         }
         94 if running < 2 => drop(pair.start(Mode::Follow, None)),
         95 if pair.chance(0.3) => pair.deny(agent),
-        95 if pair.chance(0.1) => pair.target.compact(pair.target.revision),
+        95 if pair.chance(0.1) => {
+            pair.note("target compacted");
+            pair.target.compact(pair.target.revision);
+        }
         96 if pair.chance(0.25) && !pair.is_diverging => roll_back_source(pair, seen),
         96 if pair.chance(0.5) => decide(pair, agent),
         97 if pair.chance(0.2) && !pair.is_diverging => reconfigure(pair),
@@ -705,16 +708,20 @@ fn no_history_breaks_an_invariant() {
 #[test]
 fn every_planted_bug_is_found() {
     let mut table = String::new();
+    let mut missed = Vec::new();
     for (bug, last, what) in bugs::ALL {
         let among = |seeds| search(seeds, bug, &Mutex::new(Coverage::default()), || false).1;
         let found = among(last..last + 1).or_else(|| among(0..BUG_SEEDS));
-        let (seed, report) = found.unwrap_or_else(|| panic!("{bug:?} was not found among {BUG_SEEDS} seeds"));
+        let Some((seed, report)) = found else {
+            missed.push(bug);
+            continue;
+        };
         let violation = report.violation.unwrap();
         let rule = violation.split(':').next().unwrap_or_default();
         table.push_str(&format!("{bug:<17} seed {seed:<5} {rule:<16} {what}\n", bug = format!("{bug:?}")));
     }
     println!("{table}");
-    assert_eq!(table.lines().count(), bugs::ALL.len());
+    assert_eq!(missed, [], "not found among {BUG_SEEDS} seeds");
 }
 
 /// Claims of this many mirrors into the source, each from an etcd of its own.
@@ -777,15 +784,30 @@ fn a_target_that_is_rolled_back_to_before_a_run_is_no_takeover() {
     assert_eq!((reason(true), reason(false)), (Some("CheckpointChanged"), Some("Fenced")));
 }
 
-/// An earlier scan of the same run has deleted two keys. Then the source is empty, and another client creates one.
+/// An earlier scan of the same run has deleted two keys. Then the source is empty.
 #[test]
 fn a_plan_counts_only_the_differences_of_its_own_scan() {
-    let seed = 3_323_686_313;
-    let mut pair = Pair::new(seed, config(0), Bug::None);
-    pair.verbose = true;
-    let report = history_of(pair, seed);
-    let plan = report.journal.iter().rfind(|line| line.contains("Stop(PruneGuard")).unwrap();
-    assert!(report.violation.is_none() && plan.contains("deletes: 1,"), "{:?}: {plan}", report.violation);
+    let mut pair = Pair::new(1, config(0), Bug::None);
+    pair.limits.page_keys = 16;
+    let put = |pair: &mut Pair, key: &str, value: Option<&str>| {
+        pair.write(vec![(key.to_owned(), value.map(str::to_owned), 0)])
+    };
+    let miss_changes = |pair: &mut Pair| {
+        put(pair, "/gone", Some("1"));
+        put(pair, "/gone", None);
+        pair.source.compact(pair.source.revision);
+        pair.cut(0);
+        (0..2 * WARM_UP).for_each(|round| calm_round(pair, round));
+    };
+    ["/a", "/b", "/c"].into_iter().for_each(|key| put(&mut pair, key, Some("1")));
+    pair.start(Mode::Follow, None);
+    (0..WARM_UP).for_each(|round| calm_round(&mut pair, round));
+    ["/a", "/b"].into_iter().for_each(|key| put(&mut pair, key, None));
+    miss_changes(&mut pair);
+    put(&mut pair, "/c", None);
+    miss_changes(&mut pair);
+    let plan = pair.agents[0].over.as_ref().and_then(Stop::plan).unwrap();
+    assert_eq!((plan.deletes, plan.keys.join(" "), &pair.violation), (1, "/c".to_owned(), &None));
 }
 
 /// The seeds cover: a page of a restored source after pages of the old one; a first sync that begins again behind another

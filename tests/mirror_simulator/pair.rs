@@ -310,13 +310,13 @@ impl Pair {
 
     fn watch(&mut self, agent: usize, number: u64, from: i64, watchers: Watchers) {
         let known = self.agents[agent].machine.view().revision;
-        if self.bug == Bug::HistoryUnchecked && from < known {
+        if matches!(self.bug, Bug::HistoryUnchecked | Bug::AfterTheKnown) && from < known {
             let canceled = Some(Canceled { compacted: known, reason: String::new() });
             let response =
                 Response { canceled, cluster: self.source.identity.cluster.0, ..Response::default() };
             return self.deliver(agent, Event::WatchAnswer(number, response));
         }
-        let from = self.bug.watch_from(from, known);
+        let from = self.bug.watch_from(from);
         let agent = &mut self.agents[agent];
         let hull = Span {
             start: agent.ranges.iter().map(|span| span.start.clone()).min().unwrap(),

@@ -20,7 +20,7 @@ fn rewritten(before: &BTreeMap<Vec<u8>, Held>, after: &BTreeMap<Vec<u8>, Held>) 
 }
 
 /// Runs a command that needs only the target.
-fn at_target(verb: &str, target: &Side) -> Ended {
+pub(super) fn at_target(verb: &str, target: &Side) -> Ended {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     let output = command.args(["mirror", verb, "--target", &target.endpoints()]).output().unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -180,4 +180,35 @@ async fn what_it_does_can_be_seen() {
     }
     let shown = at_target("checkpoint", target);
     assert!(shown.said.contains("\"phase\": \"stream\""), "{}", shown.said);
+}
+
+/// etcd derives the cluster ID from the advertised peer URLs, which are the same with default flags.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_etcds_with_one_cluster_id_are_mirrored() {
+    let url = "http://127.0.0.1:1";
+    let settings = Settings::of("3.6")
+        .flag("initial-advertise-peer-urls", url)
+        .flag("initial-cluster", format!("m0={url}"));
+    let Pair { source, target } = &Pair::start(settings.clone(), settings).await;
+    let id = async |side: &Side| side.client().await.status().await.unwrap().header().unwrap().cluster_id();
+    assert_eq!(id(source).await, id(target).await);
+    source.etcd.fill("/k", 100, 10).await;
+    let done = ended(source, target, &["--once"]).await;
+    assert_eq!(done.code, Some(0), "{}", done.said);
+    alike(source, "", target, "").await;
+    let revision = source.etcd.head().await;
+    assert_eq!(ended(source, source, &["--once"]).await.code, Some(3));
+    assert_eq!(source.etcd.head().await, revision);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watcher_at_the_target_gets_a_backlog_in_the_order_of_the_source() {
+    let Pair { source, target } = &Pair::of("3.6").await;
+    assert_eq!(ended(source, target, &["--once"]).await.code, Some(0));
+    let recorder = target.etcd.record().await;
+    source.etcd.put("/c/z-new", "pooled").await;
+    source.etcd.put("/c/a-old", "depooled").await;
+    assert_eq!(ended(source, target, &["--once"]).await.code, Some(0));
+    let keys = recorder.all(&target.etcd).await.into_iter().map(|change| change.key);
+    assert_eq!(keys.filter(|key| key.starts_with(b"/c/")).collect::<Vec<_>>(), [b"/c/z-new", b"/c/a-old"]);
 }

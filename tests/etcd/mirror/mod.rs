@@ -33,6 +33,7 @@
 mod abandoned;
 mod access;
 mod agent;
+mod approvals;
 mod copies;
 mod directions;
 mod foreign;

@@ -125,3 +125,31 @@ async fn the_status_counts_the_keys_that_are_mirrored_now() {
     pair.target.etcd.delete("/locks/local").await;
     until_it_says(&agent, "10 keys", |status| status.keys == Some(10)).await;
 }
+
+/// The bytes that 300 puts, each copied alone, add to the target's history.
+async fn growth(patterns: &[String]) -> usize {
+    let pair = Pair::of("3.6").await;
+    let flags: Vec<&str> = patterns.iter().flat_map(|pattern| ["--ignore", pattern]).collect();
+    let _mirror = Mirror::start(&pair.source, &pair.target, &flags);
+    pair.source.etcd.put("/first", "1").await;
+    level(&pair.source, &pair.target).await;
+    let begun = pair.target.etcd.head().await;
+    let recorder = pair.target.etcd.record().await;
+    for number in 0..300 {
+        pair.source.etcd.put(format!("/k/{number}"), vec![b'x'; 100]).await;
+        level(&pair.source, &pair.target).await;
+    }
+    let changes = recorder.all(&pair.target.etcd).await.into_iter().filter(|change| change.revision > begun);
+    changes.map(|change| change.key.len() + change.value.map_or(0, |value| value.len())).sum()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_target_does_not_grow_faster_with_many_patterns() {
+    let patterns: Vec<String> =
+        (0..64).map(|number| format!("/{number:02}/{}/.*", "x".repeat(1017))).collect();
+    let (with, without) = tokio::join!(growth(&patterns), growth(&[]));
+    println!(
+        "measured: the target grows by {with} bytes with 64 patterns of 1,024 characters, and by {without} with none"
+    );
+    assert!(with * 10 <= without * 12);
+}

@@ -5,13 +5,14 @@ use quorate_mirror::config::MirrorId;
 use quorate_real_etcd::programs::until;
 use quorate_real_etcd::{Pair, Settings, Side};
 
+use super::copies::at_target;
 use super::{Mirror, alike, checkpoint, delete_below, ended, held, level};
 use crate::judge::judge;
 
 /// The plan's hash after `--resync=` in the mirror's output.
-fn plan(said: &str) -> String {
+pub(super) fn plan(said: &str) -> String {
     let (_, after) = said.split_once("--resync=").unwrap_or_else(|| panic!("no plan: {said}"));
-    after.chars().take_while(char::is_ascii_alphanumeric).collect()
+    after.chars().take_while(|letter| letter.is_ascii_alphanumeric() || *letter == '-').collect()
 }
 
 /// Cases 15 and 16: a mirror stops if the source has less than it has already copied, whatever the reason.
@@ -82,6 +83,43 @@ async fn a_source_that_is_set_back_under_a_running_mirror_stops_it() {
     assert_eq!(held(&pair.target, "").await, before, "the target was changed");
 }
 
+/// The source's counters pass their old values again: after the mirror has stopped, or before it has looked.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_source_that_was_set_back_and_written_again_needs_an_approval() {
+    for how in ["seen", "unseen", "unseen and compacted"] {
+        let mut pair = Pair::of("3.6").await;
+        pair.source.etcd.put("/shop/a", "1").await;
+        pair.source.etcd.keep("copy").await;
+        assert_eq!(ended(&pair.source, &pair.target, &["--once"]).await.code, Some(0));
+        for name in 'b'..='g' {
+            pair.source.etcd.put(format!("/shop/{name}"), "only copy").await;
+        }
+        assert_eq!(ended(&pair.source, &pair.target, &["--once"]).await.code, Some(0));
+        let before = held(&pair.target, "").await;
+        pair.source.etcd.put_back("copy").await;
+        if how == "seen" {
+            assert_eq!(ended(&pair.source, &pair.target, &["--once"]).await.code, Some(11));
+        }
+        for number in 0..30 {
+            pair.source.etcd.put(format!("/other/{number}"), "1").await;
+        }
+        if how != "unseen" {
+            pair.source.etcd.compact().await;
+        }
+        let refused = ended(&pair.source, &pair.target, &["--once"]).await;
+        assert_eq!(refused.code, Some(11), "{how}: {}", refused.said);
+        assert!(refused.said.contains("delete 6 (/shop/b, /shop/c"), "{how}: {}", refused.said);
+        assert_eq!(held(&pair.target, "").await, before, "{how}: the target was changed");
+        println!("{how}: {}", refused.said.lines().last().unwrap());
+        let approval = format!("--resync={}", plan(&refused.said));
+        let done = ended(&pair.source, &pair.target, &["--once", &approval]).await;
+        assert_eq!(done.code, Some(0), "{how}: {}", done.said);
+        alike(&pair.source, "", &pair.target, "").await;
+        assert_eq!(at_target("lost", &pair.target).said.matches("= only%20copy").count(), 6, "{how}");
+        assert_eq!(ended(&pair.source, &pair.target, &["--once"]).await.code, Some(0), "{how}");
+    }
+}
+
 /// As if it had been made anew: most likely a mistake, or the wrong source.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_source_deletes_nothing() {
@@ -96,6 +134,8 @@ async fn an_empty_source_deletes_nothing() {
     let refused = ended(source, target, &["--once"]).await;
     assert_eq!(refused.code, Some(12), "{}", refused.said);
     assert_eq!(held(target, "").await.len(), 50);
+    source.etcd.put("/one", "1").await;
+    assert_eq!(ended(source, target, &["--once"]).await.code, Some(12), "only an approval ends the stop");
     let other = Side::start(Settings::of("3.6")).await;
     let refused = ended(&other, target, &["--once"]).await;
     assert_eq!(refused.code, Some(11), "{}", refused.said);

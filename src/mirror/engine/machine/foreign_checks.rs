@@ -32,7 +32,9 @@ impl Machine {
         else {
             return;
         };
-        let through = through.max(gap.compacted.min(foreign.newest));
+        // The next check covers what is left of the history.
+        let is_cut = gap.compacted > foreign.checked_through;
+        let through = if is_cut { gap.compacted.min(foreign.newest) } else { through };
         // A scan that has ended meanwhile has dealt with earlier writes.
         let is_new = |(revision, _): &&(i64, Vec<u8>)| *revision > foreign.checked_through;
         let found: Vec<_> = gap.revisions.iter().filter(is_new).collect();
