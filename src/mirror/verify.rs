@@ -1,12 +1,12 @@
-//! Compares source and target at fixed revisions while the mirror continues: the target at one revision, and the source at
-//! the revision in the checkpoint that the target had then.
+//! Compares source and target at fixed revisions while the mirror continues: the target as it is now, and the source at
+//! the revision in the target's checkpoint.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use etcd_client::{Client, Error, GetOptions};
+use etcd_client::{Client, Error};
 use futures::{StreamExt, TryStreamExt};
-use quorate_client::error::{EtcdError, classify};
+use quorate_client::error::EtcdError;
 use quorate_report::mirror::leases::HoldingLeases;
 
 use crate::client::connect::{Access, describe_error, reach};
@@ -157,7 +157,7 @@ fn split_into_batches<'a>(changes: &'a [&'a WatchEvent]) -> Vec<&'a [&'a WatchEv
     batches
 }
 
-/// The target at a revision at which it has the data of its checkpoint.
+/// The target at one revision, with the checkpoint that it had then.
 pub struct TargetState {
     client: Client,
     /// Revision of the source.
@@ -193,7 +193,8 @@ async fn connect_to_side(access: &Access) -> Result<Client, VerifyError> {
     reach(access).await.map_err(|error| VerifyError(error.to_string()))
 }
 
-/// Reads the target's checkpoint, and finds a revision at which the target has that checkpoint's data.
+/// Reads the target's checkpoint and its present revision. The revision of the checkpoint would hide all that other clients
+/// have written since.
 pub async fn target_state(target: &Access, id: &MirrorId) -> Result<TargetState, VerifyError> {
     let client = connect_to_side(target).await?;
     let own = with_deadline(read_own(&client, id))
@@ -210,22 +211,7 @@ pub async fn target_state(target: &Access, id: &MirrorId) -> Result<TargetState,
         )));
     };
     let keyspace = checkpoint.config.keyspace().map_err(|problem| VerifyError(problem.to_string()))?;
-    // The checkpoint's own revision is the newest one for which the checkpoint is certainly valid: later, leases may have ended.
-    // But while the source is idle the target can move on, and compact that revision. The mirror has written nothing since.
-    let was_compacted = own.revision > stored.modified
-        && is_compacted(&client, id, stored.modified)
-            .await
-            .map_err(|error| VerifyError(describe_error(target, &error)))?;
-    let target_revision = if was_compacted { own.revision } else { stored.modified };
-    Ok(TargetState { client, revision, target_revision, keyspace, config: checkpoint.config })
-}
-
-async fn is_compacted(client: &Client, id: &MirrorId, revision: i64) -> Result<bool, Error> {
-    let options = GetOptions::new().with_count_only().with_revision(revision);
-    match with_deadline(client.kv_client().get(id.key("checkpoint"), Some(options))).await {
-        Err(error) if classify(&error) == Some(EtcdError::Compacted) => Ok(true),
-        read => read.map(|_| false),
-    }
+    Ok(TargetState { client, revision, target_revision: own.revision, keyspace, config: checkpoint.config })
 }
 
 impl VerifyResult {

@@ -6,9 +6,11 @@ use super::problems::refusal_problem;
 use super::run::{Agent, COMPARISON_RETRY_PAUSE};
 use super::status::Problem;
 use crate::client::changes;
-use crate::client::changes::Changes;
+use crate::client::changes::{Changes, Wanted, name_keys};
+use crate::client::connect::Access;
 use crate::engine::machine::Mode;
 use crate::engine::resync::Counts;
+use crate::keyspace::Side;
 use crate::run::{Ended, RunRequest};
 use crate::stop::Stop;
 use crate::switchover::permissions::Writers;
@@ -28,10 +30,25 @@ const MAX_CHANGES_WHILE_WRITERS_WAIT: usize = 1000;
 /// How often the report is checked for whether the last write was copied.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// How far both sides are known to be equal.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Equal {
+    /// The follower has all that the source had at this revision.
+    pub(super) source: i64,
+    /// Up to this revision of the follower no other client has changed the compared keys.
+    pub(super) follower: i64,
+}
+
+impl Equal {
+    /// What a comparison of all keys has shown.
+    pub(super) fn of(verdict: &VerifyResult) -> Self {
+        Self { source: verdict.revision, follower: verdict.target_revision }
+    }
+}
+
 /// What was copied before writers were kept out.
 pub(super) struct Copied {
-    /// Up to this revision of the source both sides were found equal.
-    pub(super) equal: i64,
+    pub(super) equal: Equal,
     /// Revision of the last write.
     pub(super) last: i64,
     /// The changes between `equal` and `last`.
@@ -46,21 +63,26 @@ impl Agent {
         &self,
         request: &RunRequest,
         writers: Option<&Writers>,
-        mut equal: i64,
-    ) -> Result<i64, Problem> {
+        follower: &Access,
+        mut equal: Equal,
+    ) -> Result<Equal, Problem> {
         let close_enough = async {
             let mut rounds = 0_u32;
             loop {
-                let Some((verdict, changes)) = compare_changes_since(request, writers, equal).await? else {
+                let (untouched, compared) = tokio::join!(
+                    require_untouched(request, follower, equal.follower),
+                    compare_changes_since(request, writers, equal.source)
+                );
+                let (Some(untouched), Some((verdict, changes))) = (untouched?, compared?) else {
                     if writers.is_none() {
                         // The user has stopped the writers already, so a long comparison delays no client.
                         return Ok(equal);
                     }
                     tokio::time::sleep(COMPARISON_RETRY_PAUSE).await;
-                    equal = self.require_equal_sites(request).await?.revision;
+                    equal = Equal::of(&self.require_equal_sites(request).await?);
                     continue;
                 };
-                equal = verdict.revision;
+                equal = Equal { source: verdict.revision, follower: untouched };
                 rounds += 1;
                 // Behind the fence copying will take no longer than now, because clients write nothing then.
                 let Ok(copied) =
@@ -82,8 +104,17 @@ impl Agent {
         loop {
             {
                 let report = self.shared_report.read();
-                if report.view.as_ref().is_some_and(|view| view.exact && view.revision >= last) {
-                    return Ok(());
+                if let Some(view) = report.view.as_ref().filter(|view| view.exact) {
+                    if view.foreign.writes > 0 {
+                        let keys = name_keys(view.foreign.keys.iter().map(Vec::as_slice), 0);
+                        return Err(refusal_problem(format!(
+                            "another client has written to mirrored keys of the follower, among them {keys}; stop it, and \
+                             request a resync"
+                        )));
+                    }
+                    if view.revision >= last {
+                        return Ok(());
+                    }
                 }
                 // Writers must not wait for a problem that only a user can solve.
                 let denied = report.target_refusal.as_ref().filter(|refusal| {
@@ -98,16 +129,41 @@ impl Agent {
         }
     }
 
-    /// Compares both sides once more: only the keys that have changed, if they are known.
+    /// Compares both sides once more: only the keys that have changed, if the changes of both sides are known. Also returns the
+    /// revision up to which no other client has changed the follower.
     pub(super) async fn compare_again(
         &self,
         request: &RunRequest,
         writers: Option<&Writers>,
+        follower: &Access,
         copied: Option<&Copied>,
+    ) -> Result<(VerifyResult, i64), Problem> {
+        if let Some(copied) = copied {
+            let (untouched, verdict) = tokio::join!(
+                require_untouched(request, follower, copied.equal.follower),
+                self.compare_last_changes(request, writers, copied)
+            );
+            if let Some(untouched) = untouched? {
+                return Ok((verdict?, untouched));
+            }
+            // To compare all keys takes too long for fenced writers to wait.
+            if writers.is_some() {
+                return Err(refusal_problem(
+                    "it is not known whether other clients have written to the follower".to_owned(),
+                ));
+            }
+        }
+        let verdict = self.require_equal_sites(request).await?;
+        let untouched = verdict.target_revision;
+        Ok((verdict, untouched))
+    }
+
+    async fn compare_last_changes(
+        &self,
+        request: &RunRequest,
+        writers: Option<&Writers>,
+        Copied { equal, last, changes }: &Copied,
     ) -> Result<VerifyResult, Problem> {
-        let Some(Copied { equal, last, changes }) = copied else {
-            return self.require_equal_sites(request).await;
-        };
         let target = &request.target;
         let id = &request.settings.id;
         let target_state = target_state(target, id).await?;
@@ -115,7 +171,7 @@ impl Agent {
         let verdict = match require_no_difference(verdict) {
             Ok(verdict) => verdict,
             // A lease may have ended since the changes were read.
-            Err(_) => match compare_changes_since(request, writers, *equal).await? {
+            Err(_) => match compare_changes_since(request, writers, equal.source).await? {
                 Some((verdict, _)) => verdict,
                 None => return self.require_equal_sites(request).await,
             },
@@ -162,8 +218,33 @@ fn require_no_difference(verdict: VerifyResult) -> Result<VerifyResult, Problem>
     if missing + differing + extra == 0 {
         return Ok(verdict);
     }
+    let keys = name_keys(verdict.named.iter().map(|key| key.target.as_slice()), missing + differing + extra);
     Err(refusal_problem(format!(
-        "the follower lacks {missing} keys, has {extra} additional ones, and {differing} differ"
+        "the follower lacks {missing} keys, has {extra} additional ones, and {differing} differ: {keys}"
+    )))
+}
+
+/// Fails if another client has changed a mirrored key of the follower after its revision `since`. Returns the revision up to
+/// which none has; `None` if the changes are not known.
+async fn require_untouched(
+    request: &RunRequest,
+    follower: &Access,
+    since: i64,
+) -> Result<Option<i64>, Problem> {
+    let settings = &request.settings;
+    let keyspace = settings.config.keyspace().map_err(|error| refusal_problem(error.to_string()))?;
+    let wanted = Wanted { keyspace: &keyspace, side: Side::Target, since, before: None };
+    let Some(changes) = changes::changes(follower, &settings.id, wanted).await.map_err(refusal_problem)?
+    else {
+        return Ok(None);
+    };
+    if changes.events.is_empty() {
+        // The next revision is the one that has written the mark.
+        return Ok(Some(changes.through + 1));
+    }
+    Err(refusal_problem(format!(
+        "another client has changed mirrored keys of the follower since the comparison: {}",
+        changes.named_keys()
     )))
 }
 
@@ -200,6 +281,11 @@ pub(super) async fn read_source_changes(
     let access = writers.map_or(&request.source, |writers| &writers.root);
     let settings = &request.settings;
     let keyspace = settings.config.keyspace().ok()?;
-    let changes = changes::changes(access, &settings.id, &keyspace, since).await;
+    let changes = changes::changes(
+        access,
+        &settings.id,
+        Wanted { keyspace: &keyspace, side: Side::Source, since, before: None },
+    )
+    .await;
     changes.inspect_err(|error| tracing::info!("the newest changes are not known: {error}")).ok()?
 }

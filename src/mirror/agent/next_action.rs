@@ -8,7 +8,7 @@
 //! obeyed, two files that differ would switch the sites back and forth for ever. A change is recognised by the last
 //! term in which the file and the records agreed, or by a switch that has already begun.
 
-use super::config::{AgentConfig, Fence};
+use super::config::{ActiveSite, AgentConfig, Fence};
 use super::status::{Problem, ProblemReason, Switch};
 use crate::store::checkpoint::{SiteRecord, SiteRole};
 
@@ -171,6 +171,44 @@ pub fn agreed_term(config: &AgentConfig, records: &[Option<SiteKeys>; 2]) -> Opt
     (config.active == *active).then_some(record.site.term)
 }
 
+/// What an agent remembers to recognise a change of `active`.
+///
+/// The file may change again while a switchover ends, before the agent has seen it agree with the new records. So a switchover
+/// that the file has requested counts as an agreement once it has happened.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Agreement {
+    /// The last term in which the file and the records named the same site.
+    agreed: Option<u64>,
+    /// The site that the file has asked for, and the term in which it would become active.
+    asked: Option<ActiveSite>,
+}
+
+impl Agreement {
+    /// Takes in the newest file and records. Returns the last agreed term: from memory, else from the file.
+    pub fn update(&mut self, config: &AgentConfig, records: &[Option<SiteKeys>; 2]) -> Option<u64> {
+        let is_granted = |asked: &mut ActiveSite| {
+            let keys = config.of_site(&asked.site, records.each_ref()).as_ref();
+            keys.is_some_and(|keys| keys.site.role == SiteRole::Active && keys.site.term == asked.term)
+        };
+        let granted = self.asked.take_if(is_granted).map(|asked| asked.term);
+        self.agreed = agreed_term(config, records).or(granted).or(self.agreed);
+        let agreed = self.agreed.or(config.agreed_term);
+        if let Some([(_, from), (follower, to)]) = active_and_follower(config, records) {
+            if config.active == *follower && agreed == Some(from.site.term) {
+                self.asked = Some(ActiveSite { site: follower.clone(), term: from.site.term + 1 });
+            } else if !to.begun {
+                self.asked = None;
+            }
+        }
+        agreed
+    }
+
+    /// Notes a term in which the file and the records are known to have agreed.
+    pub fn note(&mut self, term: Option<u64>) {
+        self.agreed = term.or(self.agreed);
+    }
+}
+
 /// Both sites are active, `to` in the later term: either a switch has not ended, or a user promoted `to` by hand. A
 /// manual promotion leaves `handled_active` as it was; then the old site may have changes of its own, which must not be
 /// overwritten without approval.
@@ -274,6 +312,23 @@ mod tests {
             let reverse = NextAction::Reverse { old: old(), to: "b".to_owned(), term: 2 };
             assert_eq!(next_action(&config(wished, MANUAL), &promoted, None), reverse);
         }
+    }
+
+    #[test]
+    fn a_change_of_active_counts_although_it_arrives_as_a_switch_ends() {
+        let before = [Some(record(SiteRole::Active, 1, "a")), Some(record(SiteRole::Follower, 1, "a"))];
+        let begun = [before[0].clone(), Some(SiteKeys { begun: true, ..record(SiteRole::Follower, 1, "a") })];
+        let after = [Some(record(SiteRole::Follower, 2, "b")), Some(record(SiteRole::Active, 2, "b"))];
+        let agreed_after = |meanwhile: &[Option<SiteKeys>; 2]| {
+            let mut agreement = Agreement::default();
+            agreement.update(&config("a", MANUAL), &before);
+            agreement.update(&config("b", MANUAL), &before);
+            agreement.update(&config("a", MANUAL), meanwhile);
+            agreement.update(&config("a", MANUAL), &after)
+        };
+        assert_eq!(agreed_after(&after), Some(2));
+        assert_eq!(agreed_after(&begun), Some(2));
+        assert_eq!(agreed_after(&before), Some(1), "the request was withdrawn, so another file has switched");
     }
 
     #[test]

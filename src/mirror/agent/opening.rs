@@ -11,7 +11,9 @@ use crate::config::LeasePolicy;
 use crate::keyspace::Side;
 use crate::store::checkpoint::Opening;
 use crate::switchover::leases::order;
-use crate::switchover::steps::{BothSides, SwitchError, connect_to_site, expire, switch_error};
+use crate::switchover::steps::{
+    BothSides, SwitchError, confirm_promotion, connect_to_site, expire, switch_error,
+};
 use crate::switchover::{loss, permissions, revisions};
 
 /// Completes the promotion of a site before it is published: restores the order of its lock queues, and raises its revision.
@@ -32,6 +34,12 @@ pub(super) async fn raise_revision(
     }
     let rises = config.revisions == Revisions::Rising;
     let access = if rises { strongest_access(config, site) } else { pair.new.clone() };
+    if rises {
+        // The compaction removes the history that this needs.
+        confirm_promotion(&access, &pair.id)
+            .await
+            .map_err(|error| unpublished_problem("its history is checked", error))?;
+    }
     revisions::raise(&access, site, &pair.id, rises)
         .await
         .map_err(|error| unpublished_problem("its revision is raised", error))

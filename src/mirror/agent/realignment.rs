@@ -15,7 +15,6 @@ use super::status::{Problem, ProblemReason, SwitchStep};
 use super::withdraw::keep_writers_out;
 use crate::config::{LeasePolicy, MirrorId};
 use crate::keyspace::Side;
-use crate::store::checkpoint::Scan;
 use crate::switchover::leases::order;
 use crate::switchover::lost_writes::Lost;
 use crate::switchover::returned_site::{Baseline, has_keys, plan_for_approval};
@@ -131,8 +130,7 @@ impl Agent {
         self.step(SwitchStep::REVERSE);
         // The result does not matter here: the records say what is left to do.
         drop(admit_writers(old, &pair, site).await);
-        let approved_scan = Scan { approved: true, ..Scan::new(0) };
-        make_old_site_follow(old, &pair, other_records.map(Records::term), term, approved_scan).await?;
+        make_old_site_follow(old, &pair, other_records.map(Records::term), term, Some(lost.revision)).await?;
         self.finish(Some(describe_loss(&lost, site)));
         Ok(None)
     }

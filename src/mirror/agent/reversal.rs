@@ -24,7 +24,9 @@ use crate::switchover::loss;
 use crate::switchover::lost_writes::Lost;
 use crate::switchover::permissions::Writers;
 use crate::switchover::returned_site::{Baseline, is_at, plan_for_approval};
-use crate::switchover::steps::{BothSides, Reversal, SwitchError, connect_to_site, put_since, reverse};
+use crate::switchover::steps::{
+    BothSides, Reversal, SwitchError, confirm_promotion, connect_to_site, put_since, reverse,
+};
 use crate::text::shown;
 
 /// Keys that a message names at most.
@@ -83,8 +85,7 @@ impl Agent {
                 return Ok(Ending::NeedsApproval);
             }
         }
-        let Err(error) = make_old_site_follow(old, &pair, term.checked_sub(1), term, Scan::new(0)).await
-        else {
+        let Err(error) = make_old_site_follow(old, &pair, term.checked_sub(1), term, None).await else {
             return Ok(Ending::Reversed);
         };
         let unfinished = waits(error.into());
@@ -171,8 +172,7 @@ impl Agent {
         }
         self.step(SwitchStep::REVERSE);
         let late = late_writes(&pair, &request, writers.as_ref(), found.revision, &old.active).await;
-        let begins = Scan { approved: true, ..Scan::new(0) };
-        make_old_site_follow(old, &pair, listed, term, begins).await?;
+        make_old_site_follow(old, &pair, listed, term, Some(found.revision)).await?;
         let description = describe_lost(&found, to);
         self.finish(Some(late.map_or(description.clone(), |late| format!("{description}. {late}"))));
         Ok(None)
@@ -180,17 +180,23 @@ impl Agent {
 }
 
 /// Makes the old site, which is in the term `from`, the follower in `term`, and notes which of its leases are to be revoked.
+/// `approved_at` is the old site's revision in an approved list of its changes.
 pub(super) async fn make_old_site_follow(
     old: &AgentConfig,
     pair: &BothSides,
     from: Option<u64>,
     term: u64,
-    begins: Scan,
+    approved_at: Option<i64>,
 ) -> Result<(), SwitchError> {
+    let equal_through = match approved_at {
+        Some(revision) => revision,
+        None => confirm_promotion(&strongest_access(old, old.other(&old.active)), &pair.id).await?,
+    };
+    let begins = Scan { approved: approved_at.is_some(), ..Scan::new(0) };
     let access = strongest_access(old, &old.active);
     let listed = sessions::list_sessions(&connect_to_site(&access).await?, &pair.id, &pair.keyspace()?).await;
     let sessions = handover::unless_unlistable(listed, &access)?.unwrap_or_default();
-    reverse(pair, Reversal { from, term, to: old.other(&old.active), begins, sessions }).await
+    reverse(pair, Reversal { from, term, to: old.other(&old.active), begins, equal_through, sessions }).await
 }
 
 /// What a user must know before a returned site may follow.

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use super::config::{AgentConfig, RunState};
 use super::duty::{Duty, Sight};
 use super::file::read;
-use super::next_action::{SiteKeys, agreed_term};
+use super::next_action::{Agreement, SiteKeys};
 use super::report::AgentFacts;
 use super::sites::Reading;
 use super::status::{AgentPhase, AgentStatus};
@@ -47,8 +47,8 @@ pub(super) struct State {
     pub(super) known: AgentFacts,
     /// Whether the records of a site were missing or unreadable when they were last checked.
     pub(super) lacks_records: bool,
-    /// The last term in which this agent saw the file and the records name the same site.
-    agreed: Option<u64>,
+    /// When the file and the records last named the same site.
+    agreement: Agreement,
     /// This agent's last attempt to switch.
     pub(super) attempt: Option<Attempt>,
     /// A switch that may keep writers out: the configuration of its old direction, and its new site.
@@ -71,8 +71,8 @@ impl State {
     /// Updates and returns the last term in which the file and the records named the same site: from the last readings,
     /// else from memory, else from the file.
     pub(super) fn agree(&mut self, config: &AgentConfig) -> Option<u64> {
-        self.agreed = agreed_term(config, &self.records()).or(self.agreed);
-        self.agreed.or(config.agreed_term)
+        let records = self.records();
+        self.agreement.update(config, &records)
     }
 
     /// Stores a reading of a site, and updates the published site and the term.
@@ -102,7 +102,7 @@ impl Agent {
             config,
             known,
             lacks_records: false,
-            agreed: None,
+            agreement: Agreement::default(),
             attempt: None,
             open_switch: None,
             term_seen: None,
@@ -258,7 +258,8 @@ impl Agent {
         let current = self.status();
         let mut state = self.state();
         self.forget_report();
-        state.agreed = current.agreed_term(&state.config.active).or(state.agreed);
+        let agreed = current.agreed_term(&state.config.active);
+        state.agreement.note(agreed);
         let is_reordered = state.config.sites[0].name != config.sites[0].name;
         let has_other_id = state.config.id != config.id;
         let known = &mut state.known;

@@ -7,8 +7,8 @@
 use std::time::{Duration, Instant};
 
 use super::config::{AgentConfig, Fence, Revisions};
-use super::drain::{Copied, DRAIN_LIMIT, last_revision, not_drained_problem, read_source_changes};
-use super::engine_settings::{self, access_to_both_sites, writers};
+use super::drain::{Copied, DRAIN_LIMIT, Equal, last_revision, not_drained_problem, read_source_changes};
+use super::engine_settings::{self, access_to_both_sites, strongest_access, writers};
 use super::handover::{self, Handover};
 use super::next_action::kept_out;
 use super::opening::{admit_writers, let_in, raise_revision};
@@ -19,7 +19,6 @@ use super::run::{Agent, RECORDS_RECHECK_PAUSE, RunOutcome, SWITCHOVER_RETRY_PAUS
 use super::sites::read_records;
 use super::status::{Problem, ProblemReason, SwitchStep};
 use crate::run::RunRequest;
-use crate::store::checkpoint::Scan;
 use crate::switchover::permissions::Writers;
 use crate::switchover::steps::{BothSides, KEPT_OUT, attempt, promote, put_since, take_back};
 use crate::switchover::{permissions, revisions, steps};
@@ -188,13 +187,14 @@ impl Agent {
                 .map_err(|_| not_drained_problem())??;
         }
         self.step("Compare");
-        let again = || self.compare_again(&request, writers.as_ref(), copied.as_ref());
+        let follower = strongest_access(old, to);
+        let again = || self.compare_again(&request, writers.as_ref(), &follower, copied.as_ref());
         let compared = async {
             if let (None, Some(copied)) = (&writers, &copied) {
                 // Check first that the writers have stopped, because their writes would also look like differences.
                 require_no_writes(&pair, &request, copied.changes.through, &old.active).await?;
             }
-            let compared = again().await?;
+            let (compared, untouched) = again().await?;
             match &writers {
                 Some(writers) => {
                     let sends = steps::sends(&writers.root, &pair.id, &attempt);
@@ -205,10 +205,10 @@ impl Agent {
                 None if copied.is_some() => {}
                 None => require_no_writes(&pair, &request, compared.revision, &old.active).await?,
             }
-            Ok::<VerifyResult, Problem>(compared)
+            Ok::<(VerifyResult, i64), Problem>((compared, untouched))
         };
         let mut tries = 1;
-        let mut compared = self.within_fence_deadline(closed, Box::pin(compared)).await?;
+        let (mut compared, mut untouched) = self.within_fence_deadline(closed, Box::pin(compared)).await?;
         self.step("Promote");
         let has_queues = handover.as_ref().is_some_and(Handover::has_queues);
         let (term, above) = loop {
@@ -219,11 +219,13 @@ impl Agent {
                 // No agent publishes a site while its opening has a revision, and its queues must be put in order first.
                 Revisions::Independent => has_queues.then_some(0),
             };
-            match promote(&pair, &attempt, &compared, to, above).await {
+            match promote(&pair, &attempt, &compared, untouched, to, above).await {
                 Ok(term) => break (term, above),
                 // The last transaction of the mirror may have come after the comparison.
                 Err(error) if tries == MAX_PROMOTION_ATTEMPTS || copied.is_none() => return Err(error.into()),
-                Err(_) => compared = self.within_fence_deadline(closed, Box::pin(again())).await?,
+                Err(_) => {
+                    (compared, untouched) = self.within_fence_deadline(closed, Box::pin(again())).await?
+                }
             }
             tries += 1;
         };
@@ -244,7 +246,7 @@ impl Agent {
             // The records now call for `end_switch`, which lists the late writes.
             return Ok(());
         }
-        make_old_site_follow(old, &pair, term.checked_sub(1), term, Scan::new(0)).await?;
+        make_old_site_follow(old, &pair, term.checked_sub(1), term, None).await?;
         self.finish(lost);
         Ok(())
     }
@@ -271,9 +273,15 @@ impl Agent {
             }
         };
         tokio::time::timeout(DRAIN_LIMIT, raised).await.map_err(|_| too_slow())?;
-        let equal = self.require_equal_sites(request).await?.revision;
+        if self.run_request(old)?.settings.resync {
+            tokio::time::timeout(DRAIN_LIMIT, self.wait_until_copied(0))
+                .await
+                .map_err(|_| not_drained_problem())??;
+        }
+        let equal = Equal::of(&self.require_equal_sites(request).await?);
         let mut handover = Box::pin(handover::prepare_handover(old, pair)).await?;
-        let equal = self.catch_up(request, writers, equal).await?;
+        let equal =
+            self.catch_up(request, writers, &strongest_access(old, old.other(&old.active)), equal).await?;
         if old.revisions == Revisions::Rising && self.gap(old).is_some_and(|gap| gap > MAX_GAP_FOR_FENCE) {
             return Err(too_slow());
         }
@@ -303,8 +311,11 @@ impl Agent {
         };
         let drained = async {
             // Concurrently, because writers wait for every round trip.
-            let (confirmed, handed_over, changes) =
-                tokio::join!(confirmed, Box::pin(handed_over), read_source_changes(request, writers, equal));
+            let (confirmed, handed_over, changes) = tokio::join!(
+                confirmed,
+                Box::pin(handed_over),
+                read_source_changes(request, writers, equal.source)
+            );
             confirmed?;
             handed_over?;
             let Some(changes) = changes else { return Ok(None) };

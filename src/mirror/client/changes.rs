@@ -3,6 +3,7 @@
 //! A key of the mirror's own is written first, and the watch ends at that key: etcd sends the events of a watch in order, so
 //! none is missing then. Progress answers would not prove that in every release (see `quirks.rs`).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use etcd_client::{Client, Error, ResponseHeader, WatchOptions};
@@ -15,11 +16,14 @@ use super::wire::WATCH_BYTES;
 use crate::config::MirrorId;
 use crate::engine::assembler::WatchEvent;
 use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
+use crate::text::shown;
 
 /// How long the changes may take to arrive.
 const DEADLINE: Duration = Duration::from_secs(30);
 /// Maximum total size of the changes that are collected.
 const MAX_BYTES: usize = 64 << 20;
+/// Limit of the keys that a message names.
+const MAX_NAMED_KEYS: usize = 10;
 
 /// Changes of mirrored keys, in order.
 #[derive(Clone, Debug)]
@@ -29,16 +33,40 @@ pub struct Changes {
     pub through: i64,
 }
 
-/// The changes after `since`. `None` if they are not known: the history is gone, they are too large or too slow to read,
+impl Changes {
+    /// The first of the changed keys, for a message.
+    pub(crate) fn named_keys(&self) -> String {
+        let keys: BTreeSet<&[u8]> = self.events.iter().map(|event| event.change.key.as_slice()).collect();
+        name_keys(keys.iter().copied(), keys.len() as u64)
+    }
+}
+
+/// The first keys of `count`, for a message.
+pub(crate) fn name_keys<'a>(keys: impl Iterator<Item = &'a [u8]>, count: u64) -> String {
+    let names: Vec<String> = keys.take(MAX_NAMED_KEYS).map(shown).collect();
+    match count.saturating_sub(names.len() as u64) {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
+    }
+}
+
+/// Which changes are read.
+#[derive(Clone, Copy, Debug)]
+pub struct Wanted<'a> {
+    pub keyspace: &'a Keyspace,
+    /// The side that is read. At the target, the mirror's own transactions are left out.
+    pub side: Side,
+    /// The last revision that is known already.
+    pub since: i64,
+    /// The revision of the key `owner`, if the changes end there. Otherwise they end now.
+    pub before: Option<i64>,
+}
+
+/// The wanted changes. `None` if they are not known: the history is gone, they are too large or too slow to read,
 /// or the user may not watch all keys between the mirror's own and the mapped ones.
-pub async fn changes(
-    access: &Access,
-    id: &MirrorId,
-    keyspace: &Keyspace,
-    since: i64,
-) -> Result<Option<Changes>, String> {
+pub async fn changes(access: &Access, id: &MirrorId, wanted: Wanted<'_>) -> Result<Option<Changes>, String> {
     let client = reach(access).await.map_err(|error| error.to_string())?;
-    match tokio::time::timeout(DEADLINE, read_all_changes(&client, id, keyspace, since)).await {
+    match tokio::time::timeout(DEADLINE, read_all_changes(&client, id, wanted)).await {
         Err(_) => Ok(None),
         Ok(Err(error)) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(None),
         Ok(changes) => changes.map_err(|error| describe_error(access, &error)),
@@ -48,20 +76,27 @@ pub async fn changes(
 async fn read_all_changes(
     client: &Client,
     id: &MirrorId,
-    keyspace: &Keyspace,
-    since: i64,
+    wanted: Wanted<'_>,
 ) -> Result<Option<Changes>, Error> {
-    let end_key = id.key("mark");
-    let written = with_deadline(client.kv_client().put(end_key.clone(), "", None)).await?;
-    let end_revision = written.header().map_or(0, ResponseHeader::revision);
-    let span = extend_span(keyspace.hull(Side::Source), &end_key);
+    let end_key = id.key(if wanted.before.is_some() { "owner" } else { "mark" });
+    let end_revision = if let Some(revision) = wanted.before {
+        revision
+    } else {
+        let written = with_deadline(client.kv_client().put(end_key.clone(), "", None)).await?;
+        written.header().map_or(0, ResponseHeader::revision)
+    };
+    let mut collector = Collector::new(id, wanted);
+    let mut span = extend_span(wanted.keyspace.hull(wanted.side), &end_key);
+    if wanted.side == Side::Target {
+        span = extend_span(span, &collector.checkpoint);
+    }
     // Begins one revision early, like the watch of the source: see `machine/source.rs`.
-    let options =
-        WatchOptions::new().with_range(span.range_end()).with_start_revision(since.max(1)).with_fragment();
+    let options = WatchOptions::new()
+        .with_range(span.range_end())
+        .with_start_revision(wanted.since.max(1))
+        .with_fragment();
     let mut watches = client.watch_client().max_decoding_message_size(WATCH_BYTES);
     let mut stream = watches.watch(span.start, Some(options)).await?;
-    let mut events = Vec::new();
-    let mut bytes = 0;
     while let Some(message) = stream.message().await? {
         let response = response_of(message);
         if let Some(canceled) = response.canceled {
@@ -71,19 +106,50 @@ async fn read_all_changes(
         }
         for event in response.events {
             if event.revision >= end_revision {
-                return Ok(Some(Changes { events, through: end_revision - 1 }));
+                return Ok(Some(Changes { events: collector.events, through: end_revision - 1 }));
             }
-            let is_mirrored = matches!(keyspace.of_source(&event.change.key), Fate::Mirrored(_));
-            if event.revision > since && is_mirrored {
-                bytes += event.change.bytes();
-                events.push(event);
-            }
+            collector.add(event);
         }
-        if bytes > MAX_BYTES {
+        if collector.bytes > MAX_BYTES {
             return Ok(None);
         }
     }
     Err(Error::WatchError("the watch has ended".to_owned()))
+}
+
+/// Keeps the wanted events of a watch.
+struct Collector<'a> {
+    wanted: Wanted<'a>,
+    /// Name of the checkpoint. A revision of the target that writes it is the mirror's own.
+    checkpoint: Vec<u8>,
+    own_revision: i64,
+    events: Vec<WatchEvent>,
+    bytes: usize,
+}
+
+impl<'a> Collector<'a> {
+    fn new(id: &MirrorId, wanted: Wanted<'a>) -> Self {
+        Self { wanted, checkpoint: id.key("checkpoint"), own_revision: 0, events: Vec::new(), bytes: 0 }
+    }
+
+    fn add(&mut self, event: WatchEvent) {
+        let Wanted { keyspace, side, since, .. } = self.wanted;
+        if side == Side::Target && event.change.key == self.checkpoint {
+            self.own_revision = event.revision;
+            while let Some(own) = self.events.pop_if(|earlier| earlier.revision == event.revision) {
+                self.bytes -= own.change.bytes();
+            }
+        }
+        let fate = match side {
+            Side::Source => keyspace.of_source(&event.change.key),
+            Side::Target => keyspace.of_target(&event.change.key),
+        };
+        if matches!(fate, Fate::Mirrored(_)) && event.revision > since && event.revision != self.own_revision
+        {
+            self.bytes += event.change.bytes();
+            self.events.push(event);
+        }
+    }
 }
 
 /// The smallest span that has all of `span` and the key.

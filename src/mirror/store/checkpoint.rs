@@ -142,11 +142,23 @@ pub struct SiteRecord {
     /// Revision of the active site when this site began to follow it. The checkpoint has no revision until the first scan begins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_revision: Option<i64>,
+    /// Set by a switchover's promotion: up to this revision no other client had changed a mirrored key of this site. It is
+    /// removed once the revisions between it and the promotion, if there are any, are found free of such changes, too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unchecked_after: Option<i64>,
 }
 
 impl SiteRecord {
     pub fn new(term: u64, role: SiteRole, peer: String, handled_active: String) -> Self {
-        Self { term, role, peer, handled_active, active_since: None, peer_revision: None }
+        Self {
+            term,
+            role,
+            peer,
+            handled_active,
+            active_since: None,
+            peer_revision: None,
+            unchecked_after: None,
+        }
     }
 
     /// The term in which an active site stopped following.

@@ -42,7 +42,14 @@ impl Unsent {
 /// The record of a site that takes over in `term`.
 pub fn taken_over(before: &SiteRecord, term: u64) -> SiteRecord {
     let active_since = (before.role == SiteRole::Active).then(|| before.promoted_in());
-    SiteRecord { term, role: SiteRole::Active, handled_active: String::new(), active_since, ..before.clone() }
+    SiteRecord {
+        term,
+        role: SiteRole::Active,
+        handled_active: String::new(),
+        active_since,
+        unchecked_after: None,
+        ..before.clone()
+    }
 }
 
 /// Makes a site active in the term of `opening`, if its record is still `seen`. No agent copies into it afterwards.

@@ -17,6 +17,10 @@
 //! - **Invariant (S2), nothing is lost:** a site is promoted only after a comparison without differences, made after
 //!   the writers of the old site were stopped. If only a user says that they are stopped, nothing was put there since.
 //!   Promote compares the owner, the checkpoint and the site of that comparison: no agent has written since.
+//! - **Invariant (S7), no other client's write is promoted unseen:** after the comparison of all keys, the follower's history is
+//!   read up to a mark, and any other client's change of a mirrored key refuses the switchover. etcd cannot make Promote depend
+//!   on "no key was deleted", so the revisions between the mark and the promotion are read afterwards, before a compaction. Unless
+//!   they are free of such changes, the reverse mirror owns no key of the old site.
 //! - **Invariant (S3), nothing is overwritten early:** the old site is written to only after its own key `site` says
 //!   that it follows in the new term. That key is written in one transaction with the checkpoint from which the reverse
 //!   mirror begins.
@@ -50,6 +54,7 @@ use quorate_etcd::ClusterId;
 
 use super::leases::sessions;
 use super::promote;
+use crate::client::changes::{Wanted, changes};
 use crate::client::connect::{Access, describe_error, reach, read_status};
 use crate::client::target::{read_own, with_deadline};
 use crate::client::wire::WATCH_BYTES;
@@ -222,11 +227,13 @@ fn follower_record(own: &OwnKeys) -> Result<OwnKey, SwitchError> {
 
 /// Makes the new site active, unless something was written since `compared` or the attempt was cancelled. Returns the
 /// new term.
+/// Up to its revision `untouched` no other client has changed the new site.
 /// `above` is recorded as the revision to which the new site must be raised before its writers are let in.
 pub async fn promote(
     pair: &BothSides,
     attempt: &Attempt,
     compared: &VerifyResult,
+    untouched: i64,
     to: &str,
     above: Option<i64>,
 ) -> Result<u64, SwitchError> {
@@ -239,7 +246,10 @@ pub async fn promote(
         let site = follower_record(&own)?;
         let before = parse_site_record(&site)?;
         check_as_compared(checkpoint, compared)?;
-        let next = SiteRecord::new(before.term + 1, SiteRole::Active, before.peer.clone(), to.to_owned());
+        let next = SiteRecord {
+            unchecked_after: Some(untouched),
+            ..SiteRecord::new(before.term + 1, SiteRole::Active, before.peer.clone(), to.to_owned())
+        };
         let promoted = Owner { epoch: new_epoch(), role: Role::Promoted };
         let key = |name: &str| pair.id.key(name);
         let transaction = Txn::new()
@@ -268,6 +278,45 @@ pub async fn promote(
     .await
 }
 
+/// Checks the revisions between a switchover's last check of the follower and its promotion (S7). Returns the revision of the old
+/// site up to which its keys are known to have equal copies; 0 if another client has changed the new site, or may have.
+/// `promoted` is the strongest access to the new site.
+pub async fn confirm_promotion(promoted: &Access, id: &MirrorId) -> Result<i64, SwitchError> {
+    let own = read_own_keys(&connect_to_site(promoted).await?, promoted, id).await?;
+    let (Some(site), Some(owner), Some(checkpoint)) = (&own.site, &own.owner, &own.checkpoint) else {
+        return Ok(0);
+    };
+    let Ok(checkpoint) = Checkpoint::parse(&checkpoint.value) else { return Ok(0) };
+    let compared = checkpoint.position.whole();
+    let record = parse_site_record(site)?;
+    let Some(since) = record.unchecked_after.filter(|since| since + 1 != owner.modified) else {
+        return Ok(compared);
+    };
+    let keyspace = checkpoint.config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
+    let wanted = Wanted { keyspace: &keyspace, side: Side::Target, since, before: Some(owner.modified) };
+    let Some(changes) = changes(promoted, id, wanted).await.map_err(SwitchError)? else {
+        tracing::warn!(
+            "it is not known whether other clients wrote to the new site just before its promotion"
+        );
+        return Ok(0);
+    };
+    if !changes.events.is_empty() {
+        tracing::warn!(
+            "another client changed the new site just before its promotion: {}",
+            changes.named_keys()
+        );
+        return Ok(0);
+    }
+    let checked = SiteRecord { unchecked_after: None, ..record };
+    change_if(
+        promoted,
+        compare_unchanged(id.key("site"), site),
+        TxnOp::put(id.key("site"), checked.text(), None),
+    )
+    .await?;
+    Ok(compared)
+}
+
 /// Lets keys of the active site expire that had a lease at the other one. `config` has the active site as its source.
 pub(crate) async fn expire(active: &Access, id: &MirrorId, config: &Config) -> Result<(), SwitchError> {
     let keyspace = config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
@@ -287,13 +336,15 @@ pub struct Reversal<'a> {
     pub to: &'a str,
     /// The first scan. If it is approved, a plan has counted all keys of the current configuration.
     pub begins: Scan,
+    /// Revision of the old site up to which its keys are equal copies, or were listed for the approval; 0 if that is unknown.
+    pub equal_through: i64,
     /// The old site's leases that are to be [revoked](super::leases::sessions).
     pub sessions: Vec<i64>,
 }
 
 /// Makes the old site follow the new one. With an approval the old site may also be a follower of an earlier term.
 pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), SwitchError> {
-    let Reversal { from, term, to, begins, sessions } = reversal;
+    let Reversal { from, term, to, begins, equal_through, sessions } = reversal;
     with_step_deadline(async {
         let (old, new) = tokio::try_join!(connect_to_site(&pair.old), connect_to_site(&pair.new))?;
         let (own, promoted) = tokio::try_join!(
@@ -321,7 +372,8 @@ pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), Swi
             peer_revision: Some(revision),
             ..SiteRecord::new(term, SiteRole::Follower, source.cluster.to_string(), to.to_owned())
         };
-        let owned = overwritable_areas(pair, &promoted, begins.approved);
+        let owned =
+            if equal_through > 0 { overwritable_areas(pair, &promoted, begins.approved) } else { Vec::new() };
         let written =
             become_follower_txn(pair, &own, (site, &next), source, Scan { owned, ..begins }, &sessions);
         let answer = with_deadline(old.kv_client().txn(written)).await.map_err(switch_error(&pair.old))?;

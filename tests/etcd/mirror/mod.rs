@@ -52,6 +52,7 @@ mod restored;
 mod scans;
 mod sites;
 mod switch;
+mod touched_follower;
 
 use std::fs;
 use std::net::SocketAddr;

@@ -219,7 +219,16 @@ async fn an_edit_between_the_promotion_and_the_reversal_deletes_nothing() {
     let (old, new) = (access(&pair.source), access(&pair.target));
     let sites = steps::BothSides { id: MirrorId::new("default").unwrap(), old, new, back: Config::whole() };
     let compared = verify(&sites.old, &sites.new, &sites.id).await.unwrap();
-    steps::promote(&sites, &steps::attempt(&sites).await.unwrap(), &compared, "b", None).await.unwrap();
+    steps::promote(
+        &sites,
+        &steps::attempt(&sites).await.unwrap(),
+        &compared,
+        compared.target_revision,
+        "b",
+        None,
+    )
+    .await
+    .unwrap();
     file.change(|config| (config.active, config.ignore) = ("b".to_owned(), Vec::new()));
     let agent = Mirror::by_file(&file.path());
     until("it stops", async || {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use etcd_client::{Error, Permission, PutOptions};
 use quorate_mirror::agent::config::{AgentConfig, Fence, Revisions, RunState};
 use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
-use quorate_mirror::client::changes::changes;
+use quorate_mirror::client::changes::{Wanted, changes};
 use quorate_mirror::client::connect::{Access, UserName};
 use quorate_mirror::config::{Config, MirrorId};
 use quorate_mirror::keyspace::Span;
@@ -234,7 +234,14 @@ async fn a_target_with_five_operations_is_copied_to_and_compared() {
     let (id, keyspace) = (MirrorId::new("default").unwrap(), Config::whole().keyspace().unwrap());
     let target = access(&pair.target);
     let stands = target_state(&target, &id).await.unwrap();
-    let changed = changes(&access(&pair.source), &id, &keyspace, 1).await.unwrap().unwrap();
+    let changed = changes(
+        &access(&pair.source),
+        &id,
+        Wanted { keyspace: &keyspace, side: quorate_mirror::keyspace::Side::Source, since: 1, before: None },
+    )
+    .await
+    .unwrap()
+    .unwrap();
     assert_eq!(verify_changed(&stands, &target, &id, &changed.events).await.unwrap().counts.equal, 50);
 }
 
@@ -279,10 +286,18 @@ async fn keys_that_had_a_lease_expire_also_if_the_switch_did_not_see_to_it() {
     let sites = steps::BothSides { id: MirrorId::new("default").unwrap(), old, new, back: Config::whole() };
     let compared = verify(&sites.old, &sites.new, &sites.id).await.unwrap();
     let attempt = steps::attempt(&sites).await.unwrap();
-    let term = steps::promote(&sites, &attempt, &compared, "b", None).await.unwrap();
+    let term =
+        steps::promote(&sites, &attempt, &compared, compared.target_revision, "b", None).await.unwrap();
     steps::reverse(
         &sites,
-        steps::Reversal { from: None, term, to: "b", begins: Scan::new(0), sessions: Vec::new() },
+        steps::Reversal {
+            from: None,
+            term,
+            to: "b",
+            begins: Scan::new(0),
+            equal_through: 1,
+            sessions: Vec::new(),
+        },
     )
     .await
     .unwrap();
@@ -364,12 +379,15 @@ async fn a_promotion_after_its_cancellation_has_no_effect() {
 
     let taken_back = steps::attempt(&sites).await.unwrap();
     assert!(steps::take_back(&sites).await.unwrap());
-    steps::promote(&sites, &taken_back, &compared, "b", None).await.unwrap_err();
+    steps::promote(&sites, &taken_back, &compared, compared.target_revision, "b", None).await.unwrap_err();
     let earlier = steps::attempt(&sites).await.unwrap();
     let later = steps::attempt(&sites).await.unwrap();
-    steps::promote(&sites, &earlier, &compared, "b", None).await.unwrap_err();
+    steps::promote(&sites, &earlier, &compared, compared.target_revision, "b", None).await.unwrap_err();
     assert_eq!(own(&pair.target, "site").await, before);
-    assert_eq!(steps::promote(&sites, &later, &compared, "b", None).await.unwrap(), 2);
+    assert_eq!(
+        steps::promote(&sites, &later, &compared, compared.target_revision, "b", None).await.unwrap(),
+        2
+    );
     assert!(!steps::take_back(&sites).await.unwrap(), "it was taken back after it was done");
     assert_ne!(own(&pair.target, "site").await, before);
 }
@@ -405,7 +423,14 @@ async fn the_opening_of_a_site_excludes_a_switch_and_ends_with_its_return() {
         loss::retire_site(&sites.old, &sites.id, later_term).await.unwrap();
         assert_eq!(loss::begin_opening(&sites.old, &sites.id).await.unwrap(), opens);
     }
-    let reversal = Reversal { from: Some(7), term: 8, to: "b", begins: Scan::new(0), sessions: Vec::new() };
+    let reversal = Reversal {
+        from: Some(7),
+        term: 8,
+        to: "b",
+        begins: Scan::new(0),
+        equal_through: 1,
+        sessions: Vec::new(),
+    };
     steps::reverse(&sites, reversal).await.unwrap();
     assert_eq!(own(&pair.source, "switch").await, None);
 }
