@@ -9,6 +9,7 @@ use crate::client::changes;
 use crate::client::changes::{Changes, Wanted, name_keys};
 use crate::client::connect::Access;
 use crate::engine::machine::Mode;
+use crate::engine::plan;
 use crate::engine::resync::Counts;
 use crate::keyspace::Side;
 use crate::run::{Ended, RunRequest};
@@ -105,8 +106,15 @@ impl Agent {
             {
                 let report = self.shared_report.read();
                 if let Some(view) = report.view.as_ref().filter(|view| view.exact) {
+                    if let Some(waiting) = report.waiting_plan() {
+                        return Err(refusal_problem(format!(
+                            "the plan {} for the follower waits for approval, and would {}",
+                            waiting.hash,
+                            plan::describe(waiting)
+                        )));
+                    }
                     if view.foreign.writes > 0 {
-                        let keys = name_keys(view.foreign.keys.iter().map(Vec::as_slice), 0);
+                        let keys = view.foreign.keys.join(", ");
                         return Err(refusal_problem(format!(
                             "another client has written to mirrored keys of the follower, among them {keys}; stop it, and \
                              request a resync"

@@ -293,7 +293,8 @@ pub async fn confirm_promotion(promoted: &Access, id: &MirrorId) -> Result<i64, 
     let Some(since) = record.unchecked_after.filter(|since| since + 1 != owner.modified) else {
         return Ok(compared);
     };
-    let keyspace = checkpoint.config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
+    let config = own.config_of(&checkpoint).map_err(|error| SwitchError(error.to_string()))?;
+    let keyspace = config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
     let wanted = Wanted { keyspace: &keyspace, side: Side::Target, since, before: Some(owner.modified) };
     let Some(changes) = changes(promoted, id, wanted).await.map_err(SwitchError)? else {
         tracing::warn!(

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use etcd_client::PutOptions;
 use quorate_real_etcd::programs::until;
-use quorate_real_etcd::{Held, Pair, Side};
+use quorate_real_etcd::{Held, Pair, Settings, Side};
 
 use super::{Ended, Mirror, alike, delete_below, ended, held, level};
 
