@@ -7,7 +7,7 @@ use quorate_real_etcd::Pair;
 use serde_json::json;
 
 use super::agent::until_it_says;
-use super::{Mirror, ended, held};
+use super::{Mirror, ended, held, level};
 use crate::fenced_pair::File;
 
 const PATTERNS: [&str; 3] = ["/secrets/*", "/locks/.*", r"/names/\w+"];
