@@ -17,6 +17,8 @@ pub const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"
 /// The prefix of Quorate's own keys, and the most of those keys that are remembered.
 const OWN_KEYS: &[u8] = b"/__quorate/";
 const MAX_OWN_KEYS: usize = 1000;
+/// The prefix of the values that mirrors have saved for users. There may be many.
+const SAVED_KEYS: &[u8] = b"/__quorate/mirror/~";
 
 /// What a comparison with a member's keys needs to know about the keys of the last revision.
 pub(crate) struct KeySummary {
@@ -102,7 +104,7 @@ pub struct Contents {
     pub minor: Option<u32>,
     /// The revision of the last record, which `etcdutl` raises. A compaction may have removed later ones.
     pub last_record: i64,
-    /// Quorate's own keys that exist, such as the fences of mirrors.
+    /// Quorate's own keys that exist, such as the fences of mirrors, without saved values.
     pub own_keys: BTreeSet<Vec<u8>>,
     /// Checksums of the records of the last revision; none if a compaction may have removed some.
     pub(crate) last_records: BTreeSet<u32>,
@@ -178,7 +180,7 @@ impl Contents {
         let mut compacted_records = 0;
         for_each_record(database, |name, at, deleted, value| {
             let Leased { key, lease } = decode_record(value)?;
-            if key.starts_with(OWN_KEYS) {
+            if key.starts_with(OWN_KEYS) && !key.starts_with(SAVED_KEYS) {
                 contents.own_keys.remove(&key);
                 if !deleted && contents.own_keys.len() < MAX_OWN_KEYS {
                     contents.own_keys.insert(key.clone());
@@ -300,4 +302,30 @@ pub(crate) fn used_leases<P: ReadAt>(database: &Database<P>) -> Result<BTreeSet<
 pub fn value_of<P: ReadAt>(database: &Database<P>, record: &[u8]) -> Result<Vec<u8>, Damage> {
     let keys = database.bucket(KEYS)?.ok_or(Damage::Record)?;
     Ok(decode_record::<KeyValue>(&keys.get(record)?.ok_or(Damage::Record)?)?.value)
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+    use crate::bolt_writer::Writer;
+
+    #[test]
+    fn saved_values_do_not_hide_a_later_fence() {
+        let fence = b"/__quorate/mirror/dc/fence".to_vec();
+        let saved =
+            (0..MAX_OWN_KEYS).map(|number| format!("/__quorate/mirror/~saved/dc/{number}").into_bytes());
+        let mut writer = Writer::new(tempfile::tempfile().unwrap()).unwrap();
+        let mut records = writer.bucket(KEYS);
+        for (revision, key) in (2..).zip(saved.chain([fence.clone()])) {
+            let record = KeyValue { key, value: Vec::new(), lease: 0 };
+            records.put(&record_name((revision, 0), false), &record.encode_to_vec()).unwrap();
+        }
+        records.finish().unwrap();
+        let file = writer.finish().unwrap();
+        let bytes = file.metadata().unwrap().len();
+        let contents = Contents::of(&Database::open(file, bytes).unwrap()).unwrap();
+        assert!(contents.own_keys == BTreeSet::from([fence]), "{} keys", contents.own_keys.len());
+    }
 }

@@ -69,14 +69,14 @@ impl Admin {
         })
     }
 
-    /// The keys with a prefix and their values, by a linearizable read. It fails in another cluster than `expected`.
+    /// The keys in a range and their values, by a linearizable read. It fails in another cluster than `expected`.
     pub async fn keys(
         &self,
         expected: ClusterId,
-        prefix: &[u8],
+        range: &Range,
     ) -> Result<Vec<(Vec<u8>, Vec<u8>)>, NoAnswer> {
-        let found =
-            with_deadline(self.client.kv_client().get(prefix, Some(GetOptions::new().with_prefix()))).await?;
+        let options = GetOptions::new().with_range(range.end.as_slice());
+        let found = with_deadline(self.client.kv_client().get(range.key.as_slice(), Some(options))).await?;
         if found.header().map(|header| ClusterId(header.cluster_id())) != Some(expected) {
             return Err(format!("{} is not a member of cluster {expected}", self.address.name));
         }

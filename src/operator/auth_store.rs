@@ -10,7 +10,7 @@ use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::membership::Asked;
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::survey::NoAnswer;
-use quorate_etcd::users::{AuthChange, AuthStore, Credential};
+use quorate_etcd::users::{AuthChange, AuthStore, Credential, Range};
 use quorate_mirror::switchover::fenced_keys::fenced_by;
 
 /// The address of a member, and root's certificate for the connection.
@@ -64,7 +64,7 @@ pub trait AuthStoreClient: Send + Sync {
 
     fn auth_revision(&self) -> Asked<'_, Option<u64>>;
 
-    fn keys<'a>(&'a self, expected: ClusterId, prefix: &'a [u8]) -> Asked<'a, Result<KeyValues, NoAnswer>>;
+    fn keys<'a>(&'a self, expected: ClusterId, range: &'a Range) -> Asked<'a, Result<KeyValues, NoAnswer>>;
 
     fn replace<'a>(
         &'a self,
@@ -154,8 +154,8 @@ impl AuthStoreClient for Admin {
         Box::pin(Admin::auth_revision(self))
     }
 
-    fn keys<'a>(&'a self, expected: ClusterId, prefix: &'a [u8]) -> Asked<'a, Result<KeyValues, NoAnswer>> {
-        Box::pin(Admin::keys(self, expected, prefix))
+    fn keys<'a>(&'a self, expected: ClusterId, range: &'a Range) -> Asked<'a, Result<KeyValues, NoAnswer>> {
+        Box::pin(Admin::keys(self, expected, range))
     }
 
     fn replace<'a>(

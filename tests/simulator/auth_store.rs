@@ -10,7 +10,7 @@ use quorate_etcd::address::Address;
 use quorate_etcd::membership::Asked;
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::survey::NoAnswer;
-use quorate_etcd::users::{AuthChange, AuthStore, Credential, MARKER};
+use quorate_etcd::users::{AuthChange, AuthStore, Credential, MARKER, Range};
 use quorate_mirror::switchover::fenced_keys::fence_ids;
 use quorate_operator::auth_store::{AuthStoreClient, AuthStoreConnector, KeyValues, KeyVisitor, RootAccess};
 
@@ -160,10 +160,10 @@ impl AuthStoreClient for Connection {
         })
     }
 
-    fn keys<'a>(&'a self, _: ClusterId, prefix: &'a [u8]) -> Asked<'a, Result<KeyValues, NoAnswer>> {
+    fn keys<'a>(&'a self, _: ClusterId, range: &'a Range) -> Asked<'a, Result<KeyValues, NoAnswer>> {
         Box::pin(self.send(false, "read fences", move |world| {
             let all = world.users.etcd.own_keys.clone().into_iter();
-            let found: KeyValues = all.filter(|(key, _)| key.starts_with(prefix)).collect();
+            let found: KeyValues = all.filter(|(key, _)| (&range.key..&range.end).contains(&key)).collect();
             if world.users.bug == Some(ClientBug::ReadsFencesOnce) {
                 return Ok(lock(&self.first_keys).get_or_insert(found).clone());
             }

@@ -62,8 +62,13 @@ impl Members {
     }
 
     async fn read_fences(&self, admin: &dyn AuthStoreClient) -> Result<Fences, NoAnswer> {
-        Ok(parse_fences(&admin.keys(self.cluster_id, OWN_KEYS).await?))
+        Ok(parse_fences(&admin.keys(self.cluster_id, &mirror_records()).await?))
     }
+}
+
+/// The keys in which mirrors record their state. The values that approvals have saved follow from `~` on, and may be large.
+fn mirror_records() -> Range {
+    Range { key: OWN_KEYS.to_vec(), end: [OWN_KEYS, b"~"].concat() }
 }
 
 /// The connection and the state of etcd for one sync.
@@ -179,7 +184,7 @@ async fn correct_fences(
             && !grants.any(|grant| grant.range == *range && grant.kind != PermissionKind::Read)
     };
     for Correction { key, stored, corrected } in
-        find_corrections(&admin.keys(cluster, OWN_KEYS).await?, is_withdrawn)
+        find_corrections(&admin.keys(cluster, &mirror_records()).await?, is_withdrawn)
     {
         context.may_write().map_err(|error| error.to_string())?;
         admin.replace(&key, &stored, &corrected).await?;
@@ -240,5 +245,17 @@ impl Session<'_> {
             confirmed.push(change);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn saved_values_are_not_read_with_the_fences() {
+        let is_read = |key: &str| mirror_records().overlaps(&Range::key(key));
+        assert!(is_read("/__quorate/mirror/claims") && is_read("/__quorate/mirror/zz/fence"));
+        assert!(!is_read("/__quorate/mirror/~saved/dc/app/fence"));
     }
 }
