@@ -4,6 +4,8 @@
 //! that the engine stores in etcd. Of two mirrors in conflict the younger one is refused, so that a mirror that works
 //! continues.
 
+use std::borrow::Borrow;
+
 use quorate_api::reason::Reason;
 
 use super::observed::{MirrorOutline, SiteEtcd};
@@ -25,9 +27,12 @@ struct Range<'a> {
 }
 
 /// The reason why `mirror` must not run together with `others`, if there is one.
-pub(crate) fn conflict(mirror: &MirrorOutline, others: &[MirrorOutline]) -> Option<Conflict> {
-    let older: Vec<&MirrorOutline> =
-        others.iter().filter(|other| is_older(other, mirror) && !is_twin(other, mirror)).collect();
+pub(crate) fn conflict(mirror: &MirrorOutline, others: &[impl Borrow<MirrorOutline>]) -> Option<Conflict> {
+    let older: Vec<&MirrorOutline> = others
+        .iter()
+        .map(Borrow::borrow)
+        .filter(|other| is_older(other, mirror) && !is_twin(other, mirror))
+        .collect();
     same_cluster(mirror)
         .or_else(|| find_older_claim(mirror, &older))
         .or_else(|| same_id(mirror, &older))
@@ -162,14 +167,13 @@ fn ranges_overlap(one: &Range, other: &Range) -> bool {
         && (one.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&one.prefix))
 }
 
-/// Whether two sites are the same etcd. Equal cluster IDs prove it; without them the references or endpoints are
-/// compared.
+/// Whether two sites are known to be the same etcd. Equal cluster IDs prove nothing: all etcds with default flags have one ID.
 fn is_same_etcd(one: &SiteEtcd, other: &SiteEtcd) -> bool {
-    if let (Some(one), Some(other)) = (&one.cluster_id, &other.cluster_id) {
-        return one == other;
-    }
     let same_reference = one.cluster.is_some() && one.cluster == other.cluster;
-    same_reference || one.endpoints.intersection(&other.endpoints).next().is_some()
+    // A short host name leads to another etcd in each namespace.
+    let ids_differ =
+        one.cluster_id.is_some() && other.cluster_id.is_some() && one.cluster_id != other.cluster_id;
+    same_reference || (!ids_differ && !one.endpoints.is_disjoint(&other.endpoints))
 }
 
 /// Whether two EtcdMirrors are the declarations of one pair.
@@ -226,15 +230,25 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_does_not_follow_itself_by_whatever_name() {
+    fn a_cluster_does_not_follow_itself() {
         assert_eq!(found(&pair(1, "main", "main", &[]), &[]), Some(Reason::SameCluster));
         assert_eq!(found(&pair(1, "http://x:1", "http://x:1", &[]), &[]), Some(Reason::SameCluster));
-        let mut seen = pair(1, "main", "http://x:1", &[]);
-        assert_eq!(found(&seen, &[]), None);
-        for site in &mut seen.sites {
-            site.cluster_id = Some("424b".to_owned());
-        }
-        assert_eq!(found(&seen, &[]), Some(Reason::SameCluster));
+    }
+
+    #[test]
+    fn equal_cluster_ids_do_not_make_two_etcds_one() {
+        let with_id = |mut mirror: MirrorOutline, id: &str| {
+            mirror.sites.iter_mut().for_each(|site| site.cluster_id = Some(id.to_owned()));
+            mirror
+        };
+        let seen = |age, from, to| with_id(pair(age, from, to, &[]), "424b");
+        assert_eq!(found(&seen(1, "main", "http://x:1"), &[]), None);
+        assert_eq!(found(&seen(2, "http://a:1", "http://b:1"), &[seen(1, "x", "y")]), None);
+        assert_eq!(found(&seen(1, "main", "main"), &[]), Some(Reason::SameCluster));
+        assert_eq!(found(&seen(1, "http://x:1", "http://x:1"), &[]), Some(Reason::SameCluster));
+        let older = |to| [with_id(pair(1, "x", to, &[]), "1860")];
+        assert_eq!(found(&seen(2, "y", "t"), &older("t")), Some(Reason::ClaimOverlaps), "t was restored");
+        assert_eq!(found(&seen(2, "y", "http://etcd:1"), &older("http://etcd:1")), None, "two namespaces");
     }
 
     #[test]
