@@ -19,6 +19,7 @@ use crate::failure::ApplyError;
 use crate::inheritance::Inheritance;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
+use crate::outlines::OutlinesByScope;
 use crate::permit::WritePermit;
 use crate::requests::Requests;
 use crate::scope::Scope;
@@ -55,6 +56,7 @@ pub struct Context {
     pub(crate) auth_store: Arc<dyn AuthStoreConnector>,
     /// The watched namespaces.
     pub(crate) scopes: Arc<[Scope]>,
+    pub(crate) mirror_outlines: Arc<OutlinesByScope>,
     pub(crate) view: View,
     inheritance_rules: Arc<InheritanceRules>,
     pub(crate) inheritance: Arc<Inheritance>,
@@ -84,6 +86,7 @@ impl Context {
             memory: Arc::new(Memory::new(clock.clone())),
             auth_store: Arc::new(GrpcConnector),
             scopes: Arc::new([Scope::All]),
+            mirror_outlines: Arc::default(),
             view: View::default(),
             inheritance_rules: Arc::default(),
             inheritance: Arc::default(),

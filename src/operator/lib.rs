@@ -18,6 +18,7 @@ mod memory;
 pub mod metrics;
 pub mod mirror;
 mod needs;
+mod outlines;
 pub mod pace;
 pub mod permit;
 mod queue;

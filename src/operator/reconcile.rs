@@ -177,6 +177,8 @@ pub async fn reconcile<K: Kind>(
         let Ok(current) = json::parse::<K>(&found) else {
             return read_anew_if_cached(Box::pin(report_unreadable::<K>(&context, &found)).await);
         };
+        // An object may be large, and many are reconciled at once.
+        drop(found);
         match Box::pin(reconcile_and_inherit(&current, &context, scope.as_deref())).await {
             Ok(Outcome::Again) => {}
             Ok(Outcome::Done(action)) => return Ok(action),

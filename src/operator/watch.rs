@@ -1,7 +1,7 @@
 //! Watches the objects of a kind, and what belongs to them.
 //!
-//! A watch only reports what has changed, and no copies of objects are kept. So the operator's memory does not depend on the size
-//! of the Kubernetes cluster.
+//! A watch only reports what has changed, and no copies of objects are kept, except for an outline of each EtcdMirror. So the
+//! operator's memory does not depend on the size of the Kubernetes cluster.
 
 use std::fmt::Debug;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -57,8 +57,18 @@ fn is_refused(error: &watcher::Error) -> bool {
 
 /// Watches the objects of a kind. They are not parsed, so one that was stored under another version of the CRD does not hide others.
 pub(crate) fn objects<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
+    inspected_objects(scope, client, |_, _| ())
+}
+
+/// Like [`objects`], and shows each object to `inspect` before its change is reported.
+pub(crate) fn inspected_objects<K: Kind>(
+    scope: &Scope,
+    client: &Client,
+    inspect: impl Fn(&DynamicObject, EventKind) + Send + 'static,
+) -> Watches<K> {
     let api = scope.untyped(client, &ApiResource::erase::<K>(&()));
-    Watches::none().and(&K::kind(&()), api, watcher::Config::default(), |object, event_kind| {
+    Watches::none().and(&K::kind(&()), api, watcher::Config::default(), move |object, event_kind| {
+        inspect(object, event_kind);
         let key = Key { namespace: object.namespace()?, name: object.name_any() };
         let uid = object.uid()?;
         let resource_version = object.resource_version()?;
@@ -172,6 +182,11 @@ impl<K: Kind> Watches<K> {
         let change = move |object: &T, event_kind| change(object, event_kind).into_iter().collect();
         self.0.push(watch_changes(kind, api, config, Box::new(change)));
         self
+    }
+
+    /// Shows each change of the watches so far to `inspect`.
+    pub(crate) fn inspect(self, inspect: impl Fn(&Change) + Send + 'static) -> Self {
+        Self(vec![futures::stream::select_all(self.0).inspect(inspect).boxed()], PhantomData)
     }
 
     /// Adds a watch of objects that belong to none of the custom resources, but that some of them read.

@@ -20,6 +20,8 @@ const NAMESPACE: &str = "quorate-system";
 const ACCOUNT: &str = "system:serviceaccount:quorate-system:quorate-operator";
 /// The unit of CPU times in /proc, the same on every Linux.
 const TICKS_PER_SECOND: f64 = 100.0;
+/// An allowance for the resident code of the release build.
+const RELEASE_CODE_MIB: f64 = 32.0;
 
 /// The replica that holds the lease.
 pub(crate) struct Operator {
@@ -65,8 +67,17 @@ impl Operator {
 
     /// Its resident memory in MiB.
     pub(crate) fn memory_mib(&self) -> f64 {
+        self.status_mib("VmRSS:")
+    }
+
+    /// Its peak memory in MiB, without the pages by which unoptimised code is larger.
+    pub(crate) fn peak_memory_mib(&self) -> f64 {
+        self.status_mib("VmHWM:") - (self.status_mib("RssFile:") - RELEASE_CODE_MIB).max(0.0)
+    }
+
+    fn status_mib(&self, field: &str) -> f64 {
         let status = fs::read_to_string(self.process.join("status")).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
         line.trim().trim_end_matches(" kB").parse::<f64>().unwrap() / 1024.0
     }
 

@@ -710,7 +710,7 @@ fn a_mirror_that_would_close_a_circle_has_no_agent() {
     let mut back = object(&json!({"active": "north"}));
     back.metadata.name = Some("back".to_owned());
     back.metadata.creation_timestamp = Some(serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap());
-    observed.others.push(MirrorOutline::of(&back));
+    observed.others.push(MirrorOutline::of(&back).into());
     check(
         &desired,
         &observed,

@@ -7,6 +7,9 @@ pub mod apply;
 mod certificates;
 pub mod metrics;
 pub mod observe;
+mod others;
 pub mod probe;
 pub mod reconcile;
+#[cfg(test)]
+mod tests;
 pub(crate) mod watch;

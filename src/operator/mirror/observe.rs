@@ -1,6 +1,7 @@
-//! Reads Kubernetes, and asks the agent for its status. Nothing is written, and nothing comes from a cache.
+//! Reads Kubernetes, and asks the agent for its status. Nothing is written.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
@@ -25,18 +26,17 @@ use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::read::{Child, read, read_child};
 
-/// Reads everything once. `scope` is the namespace that this operator watches; `None` for all.
+/// Reads everything once, except for the other mirrors.
 pub async fn observe(
     context: &Context,
     desired: &Desired,
-    scope: Option<&str>,
+    others: Vec<Arc<MirrorOutline>>,
 ) -> Result<Observed, ObserveError> {
-    let (clusters, secrets, children, pods, others) = tokio::try_join!(
+    let (clusters, secrets, children, pods) = tokio::try_join!(
         read_clusters(context, desired),
         read_secrets(context, desired),
         read_children(context, desired),
         read_pods(context, desired),
-        list_other_mirrors(context, desired, scope),
     )?;
     let answer = ask_agent(&pods).await;
     Ok(Observed { clusters, secrets, children, pods, answer, others, now: context.now() })
@@ -148,19 +148,6 @@ async fn read_pods(context: &Context, desired: &Desired) -> Result<BTreeMap<Stri
     let list = read("Pods", api.list(&selector)).await?;
     let agents = list.items.iter().filter(|pod| is_agent(pod, &names::agent(&desired.name)));
     Ok(agents.map(|pod| (pod.name_any(), AgentPod::of(pod))).collect())
-}
-
-/// Reads all other EtcdMirrors that copy, in the watched namespaces.
-async fn list_other_mirrors(
-    context: &Context,
-    desired: &Desired,
-    scope: Option<&str>,
-) -> Result<Vec<MirrorOutline>, ObserveError> {
-    let all = mirrors(context, scope).await?;
-    let others = all.iter().filter(|other| {
-        other.uid().as_deref() != Some(&desired.uid) && MirrorOutline::counts_for_conflicts(other)
-    });
-    Ok(others.map(MirrorOutline::of).collect())
 }
 
 /// Reads the EtcdMirrors of the namespace `scope`, or of all.

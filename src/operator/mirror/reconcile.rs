@@ -12,7 +12,7 @@ use quorate_api::mirror::{EtcdMirror, EtcdMirrorStatus};
 use quorate_api::reason::Reason;
 use quorate_plan::mirror::desired::Desired;
 use quorate_plan::mirror::observed::Observed;
-use quorate_plan::mirror::plan::{MirrorFinding, plan};
+use quorate_plan::mirror::plan::{MirrorFinding, Plan, plan};
 use quorate_plan::mirror::status;
 use quorate_plan::names;
 use serde_json::{Value, json};
@@ -21,6 +21,7 @@ use super::apply::apply;
 use super::certificates;
 use super::metrics::MirrorSample;
 use super::observe::observe;
+use super::others::{list_others, watched_others};
 use super::watch::watch_mirrors;
 use crate::change::Watches;
 use crate::context::Context;
@@ -102,7 +103,7 @@ impl Kind for EtcdMirror {
     }
 
     fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<Self> {
-        watch_mirrors(scope, &context.client)
+        watch_mirrors(scope, context)
     }
 }
 
@@ -121,9 +122,7 @@ async fn reconcile_once(
     if desired.deleting {
         return Ok(Outcome::Done(Action::AwaitChange));
     }
-    let mut observed = observe(context, &desired, scope).await?;
-    Box::pin(certificates::provide_certificates(context, &desired, &mut observed)).await;
-    let mut plan = plan(&desired, &observed, &before);
+    let (observed, mut plan) = observe_and_plan(context, &desired, &before, scope).await?;
     let applied = apply(context, &desired, &observed, &plan).await;
     // Nothing can be created in this namespace any more. A watch reports its end.
     if applied.as_ref().is_err_and(ApplyError::is_namespace_terminating) {
@@ -139,6 +138,25 @@ async fn reconcile_once(
     let pause = poll_interval(&desired, &after);
     write_status(context, object, after).await?;
     Ok(if applied? { Outcome::Again } else { Outcome::Done(Action::Wait(pause)) })
+}
+
+/// Plans with the watch's outlines of the other mirrors. If that plan has a write, it is made again after a list of them.
+async fn observe_and_plan(
+    context: &Context,
+    desired: &Desired,
+    before: &EtcdMirrorStatus,
+    scope: Option<&str>,
+) -> Result<(Observed, Plan), ReconcileError> {
+    let watched = watched_others(context, desired, scope);
+    let is_watched = watched.is_some();
+    let mut observed = observe(context, desired, watched.unwrap_or_default()).await?;
+    Box::pin(certificates::provide_certificates(context, desired, &mut observed)).await;
+    let mut planned = plan(desired, &observed, before);
+    if !is_watched || !planned.ensure.is_empty() {
+        observed.others = list_others(context, desired, scope).await?;
+        planned = plan(desired, &observed, before);
+    }
+    Ok((observed, planned))
 }
 
 fn poll_interval(desired: &Desired, status: &EtcdMirrorStatus) -> Duration {

@@ -1,6 +1,7 @@
 //! The observed state of Kubernetes and of the agent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
@@ -43,7 +44,7 @@ pub struct Observed {
     /// The answer of the agent, or the reason why there is none; `None` if no agent runs.
     pub answer: Option<Result<AgentStatus, String>>,
     /// The other EtcdMirrors in the watched namespaces.
-    pub others: Vec<MirrorOutline>,
+    pub others: Vec<Arc<MirrorOutline>>,
     /// The time of the observation.
     pub now: Timestamp,
 }

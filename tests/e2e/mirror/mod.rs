@@ -1,6 +1,7 @@
 //! EtcdMirrors: two EtcdClusters and an agent between them.
 
 mod leases;
+mod many;
 mod restores;
 
 use std::collections::{BTreeMap, BTreeSet};
