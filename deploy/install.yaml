@@ -4700,7 +4700,9 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Whether the target follows the source within spec.lagObjective
+    - description: >-
+        Whether spec.active is in effect, and the target follows within
+        spec.lagObjective
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
@@ -5403,7 +5405,7 @@ spec:
                 nullable: true
                 type: integer
               conditions:
-                description: "Conditions of the mirror: Ready (the target follows within lagObjective; absent while Paused or Stopped), InitialSyncComplete, InSync (the lag is within lagObjective), SourceReachable, TargetReachable, Verified, SwitchoverReady (a change of active would succeed) and CertificatesValid (of external sites, or while one for a cluster cannot be issued). Present only while true: HistoryRisk (the source may compact changes that the target still lacks), Reconciling (work is in progress), Stalled (you have to act) and Paused."
+                description: "Conditions of the mirror: Ready (the site in spec.active is active, and the target follows within lagObjective; absent while Paused or Stopped), InitialSyncComplete, InSync (the lag is within lagObjective), SourceReachable, TargetReachable, Verified, SwitchoverReady (a change of active would succeed) and CertificatesValid (of external sites, or while one for a cluster cannot be issued). Present only while true: HistoryRisk (the source may compact changes that the target still lacks), Reconciling (work is in progress), Stalled (you have to act) and Paused."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -5521,9 +5523,7 @@ spec:
                     nullable: true
                     type: integer
                   time:
-                    description: >-
-                      Age of the newest state of the source that the target has, such as "0s" or
-                      "6m12s".
+                    description: "Age of the newest state of the source that the target has, such as \"0s\" or \"6m12s\". Absent while it is unknown: no agent answers, or the target has not caught up since the agent started."
                     nullable: true
                     type: string
                 type: object
@@ -5550,6 +5550,23 @@ spec:
                 - puts
                 - reason
                 - time
+                type: object
+              leftovers:
+                description: >-
+                  Copies in the target that a later pattern of spec.ignore has left behind. The
+                  mirror no longer updates them.
+                nullable: true
+                properties:
+                  hash:
+                    description: Hash with which kubectl quorate mirror resync --approve deletes them.
+                    type: string
+                  keys:
+                    description: Number of copies at the last scan.
+                    format: int64
+                    type: integer
+                required:
+                - hash
+                - keys
                 type: object
               measuredAt:
                 description: When the numbers of this status were measured.
@@ -5582,8 +5599,17 @@ spec:
                     format: int64
                     type: integer
                   hash:
-                    description: Hash that approves exactly these changes.
+                    description: "Hash that approves exactly these changes. The values that they discard are saved in the target. If those exceed 16 MiB, they are not saved, and the hash begins with backed-up-: take a backup of the target before you approve."
                     type: string
+                  keys:
+                    description: >-
+                      Names of the first 20 keys in the target. Those that lose a value come first. A
+                      long name is cut off.
+                    items:
+                      type: string
+                    maxItems: 20
+                    type: array
+                    x-kubernetes-list-type: atomic
                   overwrites:
                     description: Number of keys to overwrite.
                     format: int64

@@ -230,12 +230,14 @@ groups:
         annotations:
           description: '{{ $value }} keys of the mirror {{ $labels.namespace }}/{{ $labels.name }} differ.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdmirrormismatch
-      # A mirror that is not Ready is paused, starts, or has one of the alerts above. Having no fence is a choice.
+      # A mirror that is not Ready is paused, starts, has one of the alerts above, or copies and refuses a change of active.
+      # Having no fence is a choice.
       - alert: EtcdMirrorSwitchoverNotReady
         expr: >-
           (max by (namespace, name) (quorate_mirror_condition{type="SwitchoverReady", status="False",
           reason!~"FenceMissing|AgentStarting|MismatchFound"}) == 1) and on (namespace, name)
-          (max by (namespace, name) (quorate_mirror_ready) == 1)
+          (max by (namespace, name) (quorate_mirror_ready) == 1
+          or max by (namespace, name) (quorate_mirror_condition{type="Stalled"}) * min by (namespace, name) (quorate_mirror_up) == 1)
         for: 15m
         labels:
           severity: warning

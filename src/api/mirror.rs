@@ -42,7 +42,7 @@ use crate::{crd, mirror_rules, rules};
         name = "Ready",
         type_ = "string",
         json_path = r#".status.conditions[?(@.type=="Ready")].status"#,
-        description = "Whether the target follows the source within spec.lagObjective"
+        description = "Whether spec.active is in effect, and the target follows within spec.lagObjective"
     ),
     printcolumn(
         name = "State",
@@ -573,6 +573,9 @@ pub struct EtcdMirrorStatus {
     /// Changes that wait for approval with kubectl quorate mirror resync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<PlanStatus>,
+    /// Copies in the target that a later pattern of spec.ignore has left behind. The mirror no longer updates them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leftovers: Option<LeftoversStatus>,
     /// The last comparison of both sides.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verification: Option<VerificationStatus>,
@@ -607,10 +610,10 @@ pub struct EtcdMirrorStatus {
     /// When the numbers of this status were measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub measured_at: Option<String>,
-    /// Conditions of the mirror: Ready (the target follows within lagObjective; absent while Paused or Stopped),
-    /// InitialSyncComplete, InSync (the lag is within lagObjective), SourceReachable, TargetReachable, Verified,
-    /// SwitchoverReady (a change of active would succeed) and CertificatesValid (of external sites, or while one
-    /// for a cluster cannot be issued).
+    /// Conditions of the mirror: Ready (the site in spec.active is active, and the target follows within lagObjective;
+    /// absent while Paused or Stopped), InitialSyncComplete, InSync (the lag is within lagObjective), SourceReachable,
+    /// TargetReachable, Verified, SwitchoverReady (a change of active would succeed) and CertificatesValid (of external
+    /// sites, or while one for a cluster cannot be issued).
     /// Present only while true: HistoryRisk (the source may compact changes that the target still lacks), Reconciling
     /// (work is in progress), Stalled (you have to act) and Paused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -637,7 +640,8 @@ pub struct LagStatus {
     /// Number of the source's revisions that the target lacks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revisions: Option<i64>,
-    /// Age of the newest state of the source that the target has, such as "0s" or "6m12s".
+    /// Age of the newest state of the source that the target has, such as "0s" or "6m12s". Absent while it is unknown: no
+    /// agent answers, or the target has not caught up since the agent started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
 }
@@ -677,7 +681,8 @@ pub struct RequestsDone {
 /// Changes that wait for approval.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq, Default)]
 pub struct PlanStatus {
-    /// Hash that approves exactly these changes.
+    /// Hash that approves exactly these changes. The values that they discard are saved in the target. If those exceed
+    /// 16 MiB, they are not saved, and the hash begins with backed-up-: take a backup of the target before you approve.
     pub hash: String,
     /// Number of keys to add.
     pub adds: i64,
@@ -685,6 +690,26 @@ pub struct PlanStatus {
     pub overwrites: i64,
     /// Number of keys to delete.
     pub deletes: i64,
+    /// Names of the first 20 keys in the target. Those that lose a value come first. A long name is cut off.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 20))]
+    pub keys: Vec<String>,
+}
+
+impl PlanStatus {
+    /// Whether the discarded values are too large to be saved, so that the approval confirms a backup.
+    pub fn needs_backup(&self) -> bool {
+        self.hash.starts_with("backed-up-")
+    }
+}
+
+/// Copies that the mirror no longer updates.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq, Default)]
+pub struct LeftoversStatus {
+    /// Number of copies at the last scan.
+    pub keys: i64,
+    /// Hash with which kubectl quorate mirror resync --approve deletes them.
+    pub hash: String,
 }
 
 /// Result of a comparison of both sides.

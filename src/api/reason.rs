@@ -293,7 +293,7 @@ reasons! {
     ForeignWrites,
     /// `spec.givesUp` of a mirror is not carried out.
     FailoverRefused,
-    /// The site of this declaration is given up, and the other site does not answer.
+    /// The site of this declaration is given up, and the other site does not answer. As an event: a failover.
     SiteGivenUp,
     /// The other declaration of a mirror pair is missing, or differs from this one.
     PairIncomplete,

@@ -135,3 +135,23 @@ tests:
             exp_annotations:
               description: The mirror a/gap copies, but a switchover would not succeed.
               runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdmirrorswitchovernotready
+
+  - name: a refused change of active causes that alert, although the mirror is not Ready
+    interval: 30s
+    input_series:
+      - {series: 'quorate_mirror_condition{namespace="a", name="refused", type="SwitchoverReady", status="False", reason="SwitchRefused"}', values: 1x60}
+      - {series: 'quorate_mirror_condition{namespace="a", name="refused", type="Stalled", status="True", reason="SwitchRefused"}', values: 1x60}
+      - {series: 'quorate_mirror_ready{namespace="a", name="refused"}', values: 0x60}
+      - {series: 'quorate_mirror_up{namespace="a", name="refused"}', values: 1x60}
+      - {series: 'quorate_mirror_condition{namespace="a", name="stopped", type="SwitchoverReady", status="False", reason="SourceRewound"}', values: 1x60}
+      - {series: 'quorate_mirror_condition{namespace="a", name="stopped", type="Stalled", status="True", reason="SourceRewound"}', values: 1x60}
+      - {series: 'quorate_mirror_ready{namespace="a", name="stopped"}', values: 0x60}
+      - {series: 'quorate_mirror_up{namespace="a", name="stopped"}', values: 0x60}
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: EtcdMirrorSwitchoverNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: a, name: refused}
+            exp_annotations:
+              description: The mirror a/refused copies, but a switchover would not succeed.
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdmirrorswitchovernotready

@@ -5,13 +5,17 @@ use std::fmt::Write as _;
 
 use expect_test::{Expect, expect};
 use jiff::{SignedDuration, Timestamp};
+use quorate::api::EtcdMirror;
 use quorate::api::mirror::EtcdMirrorStatus;
 use quorate::api::reason::Reason;
 use quorate_fakes::gitops::{argo, kstatus};
 use quorate_mirror::agent::config::{AgentConfig, Fence, Requests};
 use quorate_mirror::agent::status::{
-    AgentPhase, AgentStatus, Problem, ProblemReason, Readiness, SiteSeen, Switch, SwitchStep, Verification,
+    AgentPhase, AgentStatus, Leftovers, Problem, ProblemReason, Readiness, SiteSeen, Switch, SwitchResult,
+    SwitchStep, Verification, WaitingPlan,
 };
+use quorate_operator::mirror::metrics::MirrorSample;
+use quorate_operator::reconcile::Kind as _;
 use quorate_plan::installation::Installation;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::common::contains_all_values;
@@ -938,7 +942,7 @@ fn the_steps_of_a_switch_survive_a_restart_of_the_agent() {
     assert_eq!(names(&back), ["Verify"], "the steps of another switch");
 }
 
-/// Only the switch is blocked; the mirror goes on copying and stays ready.
+/// Only the switch is blocked; the mirror goes on copying.
 #[test]
 fn a_refused_switch_does_not_stop_the_copying() {
     let desired = desired(&json!({"active": "north"}));
@@ -952,7 +956,7 @@ fn a_refused_switch_does_not_stop_the_copying() {
         &observed,
         &expect![[r#"
             Streaming | south -> north | FenceMissing: spec.active is north, and nothing keeps writers out of south.
-            Ready Healthy: The target follows within spec.lagObjective (1m).
+            not Ready FenceMissing: spec.active is north, and nothing keeps writers out of south.
             InitialSyncComplete InitialSyncDone: The target was equal to the source once; since then changes are copied.
             InSync Healthy: The lag is within 1m.
             SourceReachable Healthy: south answers with quorum.
@@ -1412,4 +1416,155 @@ fn one_key_is_not_one_keys() {
     let desired = desired(&json!({}));
     let status = told(&desired, &answering(&desired, AgentStatus { keys: Some(1), ..streaming() }));
     assert_eq!(status.synced.unwrap(), "1 key");
+}
+
+/// A condition as `True Healthy`; empty if it is absent.
+fn state_of(status: &EtcdMirrorStatus, type_: &str) -> String {
+    let found = status.conditions.iter().find(|condition| condition.type_ == type_);
+    found.map(|found| format!("{} {}", found.status, found.reason)).unwrap_or_default()
+}
+
+fn problem_of(reason: ProblemReason) -> Problem {
+    Problem { reason, message: "Why.".to_owned() }
+}
+
+#[test]
+fn a_mirror_is_not_ready_while_the_old_site_is_active() {
+    let desired = desired(&json!({"active": "north"}));
+    let ready = |reason: Option<ProblemReason>| {
+        let agent = AgentStatus { problem: reason.map(problem_of), ..streaming() };
+        state_of(&told(&desired, &answering(&desired, agent)), "Ready")
+    };
+    for reason in [
+        ProblemReason::FenceMissing,
+        ProblemReason::FenceRefused,
+        ProblemReason::SwitchRefused,
+        ProblemReason::ActiveMismatch,
+        ProblemReason::FailoverRefused,
+    ] {
+        assert_eq!(ready(Some(reason)), format!("False {reason}"));
+    }
+    assert_eq!(ready(None), "False Switching");
+}
+
+#[test]
+fn a_lower_bound_of_the_lag_is_no_age() {
+    let desired = desired(&json!({}));
+    for (seconds, state) in [(35.0, "False AgentStarting"), (90.0, "False LagHigh")] {
+        let agent = AgentStatus { lag_seconds: Some(seconds), lag_is_unknown: true, ..streaming() };
+        let observed = answering(&desired, agent);
+        let status = told(&desired, &observed);
+        assert_eq!(status.lag.as_ref().unwrap().time, None);
+        assert_eq!(["InSync", "Ready"].map(|type_| state_of(&status, type_)), [state; 2]);
+        let sample = MirrorSample::of(&object(&json!({})), &status, Some((&desired, &observed)));
+        assert_eq!(sample.lag_seconds, Some(seconds), "the alert needs the lower bound");
+    }
+}
+
+#[test]
+fn the_age_is_unknown_while_no_agent_answers() {
+    let desired = desired(&json!({}));
+    let mut observed = answering(&desired, streaming());
+    let before = told(&desired, &observed);
+    observed.answer = None;
+    let after = status(&before, &desired, &observed, &plan(&desired, &observed, &before), now());
+    assert_eq!(after.lag.unwrap().time, None);
+}
+
+#[test]
+fn a_plan_that_waits_beside_the_stream_is_reported_like_foreign_writes() {
+    let desired = desired(&json!({"fence": {"mode": "Manual"}}));
+    let keys = std::iter::once("k".repeat(100_000)).chain((1..100).map(|number| format!("/{number}")));
+    let plan = Some(WaitingPlan { keys: keys.collect(), overwrites: 100, ..WaitingPlan::default() });
+    let of = |problem| {
+        let readiness = Some(Readiness::default());
+        told(
+            &desired,
+            &answering(&desired, AgentStatus { problem, plan: plan.clone(), readiness, ..streaming() }),
+        )
+    };
+    let status = of(Some(problem_of(ProblemReason::TargetDiffers)));
+    assert_eq!(
+        ["Stalled", "Ready", "InSync", "SwitchoverReady"].map(|type_| state_of(&status, type_)),
+        ["True TargetDiffers", "True Healthy", "True Healthy", "False TargetDiffers"]
+    );
+    assert!(status.lag.is_some() && status.checkpoint.is_some(), "{status:?}");
+    let keys = status.plan.unwrap().keys;
+    assert_eq!((keys.len(), keys[0].len(), keys[19].as_str()), (20, 259, "/19"));
+    assert_eq!(state_of(&of(None), "SwitchoverReady"), "False TargetDiffers");
+}
+
+#[test]
+fn leftovers_are_counted_and_are_no_problem() {
+    let desired = desired(&json!({}));
+    let leftovers = Some(Leftovers { keys: 7, hash: "0123456789ab".to_owned() });
+    let before = told(&desired, &answering(&desired, AgentStatus { leftovers, ..streaming() }));
+    assert_eq!(json!(before.leftovers), json!({"keys": 7, "hash": "0123456789ab"}));
+    assert_eq!(before.reason.as_deref(), Some("Healthy"));
+    let observed = answering(&desired, streaming());
+    assert_eq!(status(&before, &desired, &observed, &decide(&desired, &observed), now()).leftovers, None);
+}
+
+#[test]
+fn both_forms_of_a_hash_reach_the_agent() {
+    for hash in ["0123456789ab", "backed-up-0123456789ab"] {
+        let mut approved = object(&json!({}));
+        approved.metadata.annotations = Some([("quorate.dev/resync".to_owned(), hash.to_owned())].into());
+        assert_eq!(quorate_fakes::schema::refusals(&json!(approved), None), Vec::<String>::new());
+        let desired = Desired::of(&approved, &Installation::of("quorate:test")).unwrap();
+        assert_eq!(file(&decide(&desired, &ready_to_start())).requests.resync.as_deref(), Some(hash));
+    }
+}
+
+#[test]
+fn a_failover_is_a_warning_and_a_switchover_is_not() {
+    let event = |before: Value, reachable: bool| {
+        let after = json!({"source": "north", "sites": [{"name": "south", "reachable": reachable}]});
+        let [before, after] = [before, after].map(|status| serde_json::from_value(status).unwrap());
+        EtcdMirror::events(&before, &after).remove(0).0
+    };
+    let offered = json!({"source": "south", "failover": {"site": "south", "term": 1}});
+    assert_eq!(event(json!({"source": "south"}), true), Reason::Switched);
+    assert!(!event(json!({"source": "south"}), false).is_good_news());
+    assert!(!event(offered, true).is_good_news(), "an empty etcd answers for south");
+}
+
+#[test]
+fn a_mirror_that_is_applied_just_before_its_cluster_waits_for_it() {
+    let desired = desired(&json!({}));
+    let after = |seconds| {
+        let now = desired.pair.created.unwrap() + SignedDuration::from_secs(seconds);
+        let status = told(&desired, &Observed { clusters: BTreeMap::new(), now, ..ready_to_start() });
+        ["Reconciling", "Stalled"].map(|type_| state_of(&status, type_))
+    };
+    assert_eq!(after(5), ["True SiteMissing", ""]);
+    assert_eq!(after(61), ["", "True SiteMissing"]);
+}
+
+/// The agent obeys a change of `active` only if the spec and etcd's records have agreed in the present term.
+#[test]
+fn a_change_of_active_at_the_end_of_a_switchover_counts() {
+    let agreed = |spec: Value, agent: AgentStatus| {
+        let desired = desired(&spec);
+        let before = EtcdMirrorStatus { term: Some(1), agreed_term: Some(1), ..EtcdMirrorStatus::default() };
+        let agent = AgentStatus { active: Some("north".to_owned()), term: Some(2), ..agent };
+        let observed = answering(&desired, agent);
+        status(&before, &desired, &observed, &plan(&desired, &observed, &before), now()).agreed_term.unwrap()
+    };
+    let with = |phase, result| {
+        let steps = vec![SwitchStep { name: SwitchStep::REVERSE.to_owned(), ..SwitchStep::default() }];
+        let switch =
+            Switch { from: "south".to_owned(), to: "north".to_owned(), steps, result, ..Switch::default() };
+        AgentStatus { phase, switch: Some(switch), ..streaming() }
+    };
+    let reversing = || with(AgentPhase::Switching, None);
+    let ended = |result| with(AgentPhase::Streaming, Some(result));
+    let back = || json!({"active": "south"});
+    assert_eq!(agreed(back(), reversing()), 2);
+    assert_eq!(agreed(back(), ended(SwitchResult::Done)), 2);
+    assert_eq!(agreed(json!({"active": "north", "agent": {"site": "south"}}), reversing()), 2);
+    assert_eq!(agreed(back(), streaming()), 1, "north was promoted by hand");
+    assert_eq!(agreed(back(), ended(SwitchResult::Aborted)), 1, "that, too");
+    let half = json!({"active": "south", "agent": {"site": "south"}});
+    assert_eq!(agreed(half, ended(SwitchResult::Done)), 1, "the other declaration may have asked for it");
 }

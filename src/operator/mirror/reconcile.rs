@@ -77,8 +77,16 @@ impl Kind for EtcdMirror {
             && was != is
         {
             let is_lost = after.sites.iter().any(|site| site.name == *was && !site.reachable);
-            let old = if is_lost { "does not answer" } else { "follows it" };
-            notes.push((Reason::Switched, format!("{is} is active, and {was} {old}")));
+            // An etcd that has lost its data may answer for the old site.
+            let was_offered = before.failover.as_ref().is_some_and(|failover| failover.site == *was);
+            notes.push(if is_lost || was_offered {
+                (
+                    Reason::SiteGivenUp,
+                    format!("{is} is active without {was}, and lacks any writes that only {was} has"),
+                )
+            } else {
+                (Reason::Switched, format!("{is} is active, and {was} follows it"))
+            });
         }
         if before.last_resync != after.last_resync
             && let Some(resync) = after.last_resync.as_ref()

@@ -6,10 +6,11 @@ use quorate_api::mirror::{EtcdMirrorStatus, PatternStatus};
 use quorate_api::reason::Reason;
 use quorate_report::mirror::status::{AgentPhase, AgentStatus};
 
-use super::readiness::checked_by_agent;
+use super::readiness::{checked_by_agent, waiting_plan_condition};
 use super::reason::api_reason;
 use super::status::{
-    agent_activity, fill_numbers, new_statement, pattern_warning, phase_name, set_summary, to_status_count,
+    UNKNOWN_LAG, agent_activity, fill_numbers, new_statement, pattern_warning, phase_name, set_summary,
+    to_status_count,
 };
 
 /// A file has no objective for the lag. This is the default of an EtcdMirror, and the limit of the alert for hosts.
@@ -68,6 +69,7 @@ fn ready_or_paused(agent: &AgentStatus) -> Statement {
             Reason::LagHigh,
             "The target is more than a minute behind. Check the load of both sites and of the network between them.",
         ),
+        None if agent.lag_is_unknown => (Reason::AgentStarting, UNKNOWN_LAG),
         None => (Reason::Healthy, "The target follows."),
     };
     new_statement(READY, reason == Reason::Healthy, reason, message.to_owned())
@@ -84,6 +86,9 @@ fn mismatch_condition(agent: &AgentStatus) -> Option<Statement> {
 fn switchover_condition(agent: &AgentStatus) -> Option<Statement> {
     if agent.phase != AgentPhase::Streaming {
         return None;
+    }
+    if let Some(waiting) = waiting_plan_condition(agent) {
+        return Some(waiting);
     }
     let message = "The last check found nothing that would refuse a switchover.".to_owned();
     Some(checked_by_agent(

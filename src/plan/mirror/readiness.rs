@@ -18,7 +18,7 @@ const EXPIRY_WARNING_PERIOD: SignedDuration = SignedDuration::from_hours(30 * 24
 /// Begins each of the agent's warnings, which are at the end of the message of SwitchoverReady.
 const WARNING_LEAD: &str = "Warning: ";
 
-/// Whether a change of `spec.active` would switch the sites. `ready` is the condition Ready.
+/// Whether a change of `spec.active` would switch the sites. `ready` says whether the target follows.
 pub(super) fn switchover_condition(
     desired: &Desired,
     agent: Option<&AgentStatus>,
@@ -36,6 +36,9 @@ pub(super) fn switchover_condition(
         agent.problem.as_ref().filter(|problem| problem.reason != ProblemReason::FenceMissing)
     {
         return not_ready(api_reason(problem.reason), "see the condition Stalled.");
+    }
+    if let Some(waiting) = waiting_plan_condition(agent) {
+        return waiting;
     }
     if agent.verification.as_ref().is_some_and(|last| last.mismatched() > 0) {
         return not_ready(Reason::MismatchFound, "the sites differed when they were last compared.");
@@ -58,6 +61,16 @@ pub(super) fn switchover_condition(
     }
     let message = format!("A change of spec.active would switch the sites.{revisions_note}");
     checked_by_agent(readiness, statement(true, Reason::Healthy, message))
+}
+
+/// The condition SwitchoverReady while a plan waits beside the stream.
+pub(super) fn waiting_plan_condition(agent: &AgentStatus) -> Option<Statement> {
+    agent.plan.is_some().then(|| Statement {
+        type_: SWITCHOVER_READY,
+        status: false,
+        reason: Reason::TargetDiffers,
+        message: "A switchover would not succeed now: a plan waits for approval.".to_owned(),
+    })
 }
 
 /// The obstacle that the agent has found, or else `otherwise`; followed by the agent's warnings.

@@ -7,14 +7,14 @@ use quorate_api::condition::{
     SOURCE_REACHABLE, STALLED, SWITCHOVER_READY, Statement, TARGET_REACHABLE, VERIFIED,
 };
 use quorate_api::mirror::{
-    EtcdMirror, EtcdMirrorStatus, GivesUp, LagStatus, MirrorState, PatternStatus, PlanStatus, RequestsDone,
-    ResyncStatus, SiteStatus, SwitchStatus, SwitchStepStatus, VerificationStatus,
+    EtcdMirror, EtcdMirrorStatus, GivesUp, LagStatus, LeftoversStatus, MirrorState, PatternStatus,
+    PlanStatus, RequestsDone, ResyncStatus, SiteStatus, SwitchStatus, SwitchStepStatus, VerificationStatus,
 };
 use quorate_api::reason::Reason;
 use quorate_report::counted;
 use quorate_report::mirror::config::likely_mistake;
 use quorate_report::mirror::status::{
-    AgentPhase, AgentStatus, ProblemReason, Switch, SwitchResult, Verification,
+    AgentPhase, AgentStatus, ProblemReason, Switch, SwitchResult, Verification, WaitingPlan,
 };
 
 use super::desired::{Desired, invalid_duration};
@@ -31,6 +31,13 @@ const NO_LAG_SECONDS: f64 = 2.0;
 const DONE: &str = "Done";
 /// Maximum number of steps that are kept from agents that ended during the same switch.
 const MAX_EARLIER_STEPS: usize = 20;
+/// Maximum number of a plan's keys in the status, as in the CRD.
+const MAX_PLAN_KEYS: usize = 20;
+/// A longer name of a key is cut off, because a key may be larger than an object of Kubernetes.
+const MAX_KEY_CHARACTERS: usize = 256;
+/// The message while the lag has only a lower bound, and that is within the objective.
+pub(super) const UNKNOWN_LAG: &str =
+    "The lag is unknown, because the target has not caught up since the agent started.";
 /// If less than this fraction of the source's history is left before the checkpoint, the next compaction may remove
 /// needed changes.
 pub(crate) const SAFE_HISTORY: f64 = 0.5;
@@ -47,10 +54,12 @@ pub fn status(
     status.observed_generation = Some(desired.generation);
     let source = active(desired, observed, before);
     status.target = Some(desired.other(&source).name.clone());
-    status.source = Some(source);
+    status.source = Some(source.clone());
     status.agent = observed.pods.iter().find(|(_, pod)| pod.running).map(|(name, _)| name.clone());
     if let Some(agent) = any_agent_answer(observed) {
         fill_numbers(&mut status, agent, now);
+    } else if let Some(lag) = &mut status.lag {
+        lag.time = None;
     }
     let failover_gap_advice = readiness::failover_gap_advice(&desired.name, &desired.spec, &status);
     let inputs = StatusInputs {
@@ -58,17 +67,34 @@ pub fn status(
         observed,
         plan,
         agent: current_agent_answer(observed, plan),
+        source,
         failover_gap_advice,
     };
     status.phase = Some(inputs.phase().to_owned());
     status.ignored = pattern_statuses(desired, before, any_agent_answer(observed));
-    let agreed = inputs.agent.and_then(|agent| agent.agreed_term(&desired.spec.active));
+    let agreed = any_agent_answer(observed).and_then(|agent| agreed_term(desired, before, agent));
     status.agreed_term = agreed.and_then(|term| i64::try_from(term).ok()).or(status.agreed_term);
     status.requests_done = Some(finished_requests(&status, desired, any_agent_answer(observed)));
     let statements = all_conditions(before, &inputs);
     status.conditions = condition::set(&before.conditions, &statements, desired.generation, now);
     set_summary(&mut status, &statements);
     status
+}
+
+/// The agent's term, if `spec.active` names its active site, or did so when that site was promoted.
+fn agreed_term(desired: &Desired, before: &EtcdMirrorStatus, agent: &AgentStatus) -> Option<u64> {
+    let active = agent.active.as_ref()?;
+    let term = agent.term?;
+    let is_named =
+        *active == desired.spec.active && (agent.phase.copies() || agent.phase == AgentPhase::Switching);
+    let has_promoted = agent.switch.as_ref().is_some_and(|switch| {
+        switch.to == *active && (switch.is_promoted() || switch.result == Some(SwitchResult::Done))
+    });
+    // The agent of a pair also finishes a switch that the other declaration has requested.
+    let was_named = has_promoted
+        && desired.spec.agent.site.is_none()
+        && before.agreed_term == Some(to_status_count(term) - 1);
+    (is_named || was_named).then_some(term)
 }
 
 /// The one-time requests that are done. `status.source` must be up to date.
@@ -182,9 +208,11 @@ pub(super) fn fill_numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, n
     status.failover = agent.failover.as_ref().map(gives_up);
     status.term = agent.term.and_then(|term| i64::try_from(term).ok()).or(status.term);
     status.checkpoint = agent.checkpoint_revision.or(status.checkpoint);
-    status.lag = Some(LagStatus { revisions: agent.lag_revisions, time: agent.lag_seconds.map(format_age) });
+    // The last age cannot be carried forward: a quiet mirror writes no status, so `measured_at` may be days old.
+    let age = if agent.lag_is_unknown { None } else { agent.lag_seconds };
+    status.lag = Some(LagStatus { revisions: agent.lag_revisions, time: age.map(format_age) });
     status.synced = describe_synced(agent).or_else(|| status.synced.take());
-    if target_differs(agent) {
+    if is_stopped_by_differences(agent) {
         // The target has no state of the source, and earlier numbers were of another target or of other keys.
         status.checkpoint = None;
         status.lag = None;
@@ -198,11 +226,10 @@ pub(super) fn fill_numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, n
             time: resync.time.to_string(),
         });
     }
-    status.plan = agent.plan.as_ref().map(|plan| PlanStatus {
-        hash: plan.hash.clone(),
-        adds: to_status_count(plan.adds),
-        overwrites: to_status_count(plan.overwrites),
-        deletes: to_status_count(plan.deletes),
+    status.plan = agent.plan.as_ref().map(plan_status);
+    status.leftovers = agent.leftovers.as_ref().map(|leftovers| LeftoversStatus {
+        keys: to_status_count(leftovers.keys),
+        hash: leftovers.hash.clone(),
     });
     if let Some(verification) = &agent.verification {
         status.verification = Some(verification_status(verification));
@@ -235,8 +262,24 @@ fn gives_up(failover: &quorate_report::mirror::config::GivesUp) -> GivesUp {
     }
 }
 
-fn target_differs(agent: &AgentStatus) -> bool {
-    agent.problem.as_ref().is_some_and(|problem| problem.reason == ProblemReason::TargetDiffers)
+fn plan_status(plan: &WaitingPlan) -> PlanStatus {
+    let shortened = |key: &String| {
+        let start: String = key.chars().take(MAX_KEY_CHARACTERS).collect();
+        if start.len() < key.len() { start + "..." } else { start }
+    };
+    PlanStatus {
+        hash: plan.hash.clone(),
+        adds: to_status_count(plan.adds),
+        overwrites: to_status_count(plan.overwrites),
+        deletes: to_status_count(plan.deletes),
+        keys: plan.keys.iter().take(MAX_PLAN_KEYS).map(shortened).collect(),
+    }
+}
+
+/// Whether nothing is copied, because the target has other data than the source.
+fn is_stopped_by_differences(agent: &AgentStatus) -> bool {
+    !agent.phase.copies()
+        && agent.problem.as_ref().is_some_and(|problem| problem.reason == ProblemReason::TargetDiffers)
 }
 
 pub(super) fn to_status_count(number: u64) -> i64 {
@@ -335,6 +378,8 @@ struct StatusInputs<'a> {
     plan: &'a Plan,
     /// The agent's answer, if it uses the current configuration file.
     agent: Option<&'a AgentStatus>,
+    /// The active site.
+    source: String,
     /// Advice if a failover would have to wait for a large gap of revisions.
     failover_gap_advice: Option<String>,
 }
@@ -449,9 +494,22 @@ impl StatusInputs<'_> {
         phase_name(self.agent.map_or(AgentPhase::Starting, |agent| agent.phase))
     }
 
-    /// Whether the lag is within its objective; `None` if the lag is unknown.
+    /// The reason why the site in `spec.active` is not active, while the agent copies from the other one.
+    fn why_not_switched(&self) -> Option<(Reason, String)> {
+        let (source, wanted) = (&self.source, &self.desired.spec.active);
+        let pending =
+            || (Reason::Switching, format!("spec.active is {wanted}, but {source} is still active."));
+        (source != wanted)
+            .then(|| self.problem().map_or_else(pending, |problem| (problem.reason, problem.message)))
+    }
+
+    fn is_lag_unknown(&self) -> bool {
+        self.agent.is_some_and(|agent| agent.lag_is_unknown)
+    }
+
+    /// Whether the lag, or its lower bound, is within the objective; `None` if the agent reports neither.
     fn is_within_objective(&self) -> Option<bool> {
-        let agent = self.agent.filter(|agent| !target_differs(agent))?;
+        let agent = self.agent.filter(|agent| !is_stopped_by_differences(agent))?;
         let objective = &self.desired.spec.lag_objective;
         let in_time = agent.lag_seconds? <= self.desired.lag_objective.as_secs_f64();
         let in_revisions =
@@ -491,25 +549,34 @@ pub(super) fn new_statement(type_: &'static str, status: bool, reason: Reason, m
 }
 
 fn all_conditions(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<Statement> {
-    let mut statements = Vec::new();
-    match inputs.desired.spec.state {
+    let following = match inputs.desired.spec.state {
         // A paused or stopped mirror has no condition Ready, so that tools do not wait for it without end.
-        MirrorState::Paused | MirrorState::Stopped => {}
-        MirrorState::Running => statements.push(ready_condition(inputs)),
-    }
+        MirrorState::Paused | MirrorState::Stopped => None,
+        MirrorState::Running => Some(following_statement(inputs)),
+    };
+    let switchover = readiness::switchover_condition(inputs.desired, inputs.agent, following.as_ref());
+    let mut statements = Vec::from_iter(following.map(|following| ready_condition(inputs, following)));
     statements.extend(initial_sync_condition(before, inputs));
     statements.extend(in_sync_condition(inputs));
     statements.extend(reachable_conditions(before, inputs));
     statements.extend(comparison_condition(before, inputs));
     statements.extend(history_condition(inputs));
-    let ready = statements.iter().find(|statement| statement.type_ == READY);
-    statements.push(readiness::switchover_condition(inputs.desired, inputs.agent, ready));
+    statements.push(switchover);
     statements.extend(readiness::certificates_condition(inputs.desired, inputs.observed));
     statements.extend(progress_condition(inputs, &statements));
     statements
 }
 
-fn ready_condition(inputs: &StatusInputs) -> Statement {
+/// A mirror is Ready if its target follows, and the site in `spec.active` is the active one.
+fn ready_condition(inputs: &StatusInputs, following: Statement) -> Statement {
+    match inputs.why_not_switched() {
+        Some((reason, message)) if following.status => new_statement(READY, false, reason, message),
+        Some(_) | None => following,
+    }
+}
+
+/// Whether the target follows, whichever site is active.
+fn following_statement(inputs: &StatusInputs) -> Statement {
     if let Some((reason, message)) = inputs.why_not_copying() {
         return new_statement(READY, false, reason, message);
     }
@@ -548,6 +615,9 @@ fn streaming_condition(inputs: &StatusInputs) -> Statement {
         );
         return new_statement(READY, false, Reason::LagHigh, message);
     }
+    if inputs.is_lag_unknown() {
+        return new_statement(READY, false, Reason::AgentStarting, UNKNOWN_LAG.to_owned());
+    }
     new_statement(
         READY,
         true,
@@ -581,10 +651,12 @@ fn initial_sync_condition(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> O
 
 fn in_sync_condition(inputs: &StatusInputs) -> Option<Statement> {
     let objective = inputs.objective();
-    Some(if inputs.is_within_objective()? {
-        new_statement(IN_SYNC, true, Reason::Healthy, format!("The lag is within {objective}."))
-    } else {
+    Some(if !inputs.is_within_objective()? {
         new_statement(IN_SYNC, false, Reason::LagHigh, format!("The lag is above {objective}."))
+    } else if inputs.is_lag_unknown() {
+        new_statement(IN_SYNC, false, Reason::AgentStarting, UNKNOWN_LAG.to_owned())
+    } else {
+        new_statement(IN_SYNC, true, Reason::Healthy, format!("The lag is within {objective}."))
     })
 }
 
