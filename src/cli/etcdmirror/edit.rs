@@ -63,15 +63,16 @@ pub(super) fn warn_of_gitops(before: &EtcdMirror, patch: &Value) {
     }
 }
 
-/// Writes a request for the agent that copies.
+/// Writes a request for the agent that copies. Returns the EtcdMirror as it was before.
 pub(super) async fn annotate_for_agent(
     change: &EditArguments,
     name: &str,
     value: &str,
-) -> anyhow::Result<Host> {
+) -> anyhow::Result<(Host, EtcdMirror)> {
     let host = change.named.connection.open().await?;
-    let EtcdMirror { spec, status, .. } = read_mirror(&host, &change.named.name).await?;
-    if status.is_some_and(|status| status.observes) {
+    let before = read_mirror(&host, &change.named.name).await?;
+    let EtcdMirror { spec, status, .. } = &before;
+    if status.as_ref().is_some_and(|status| status.observes) {
         let other = spec.sites.iter().find(|site| Some(&site.name) != spec.agent.site.as_ref());
         let other = other.map_or("", |site| &site.name);
         let why =
@@ -79,11 +80,11 @@ pub(super) async fn annotate_for_agent(
         return Err(Problem::Usage(why).into());
     }
     write_change(&host, change, &annotation_patch(name, value)).await?;
-    Ok(host)
+    Ok((host, before))
 }
 
 pub(super) async fn request_verification(change: &EditArguments) -> anyhow::Result<Exit> {
-    let host = annotate_for_agent(change, VERIFY, &Timestamp::now().to_string()).await?;
+    let (host, _) = annotate_for_agent(change, VERIFY, &Timestamp::now().to_string()).await?;
     if !change.dry_run {
         terminal::print(&format!(
             "The result will be in the line Verified of: kubectl quorate mirror status {} -n {}\n",

@@ -4,19 +4,20 @@
 //! the same change to Git instead.
 
 mod edit;
+mod plan;
 mod progress;
 mod raise;
+mod resync;
 #[cfg(test)]
 mod samples;
 mod status;
 mod switch;
 
-use jiff::Timestamp;
-use quorate_plan::names::RESYNC;
 use serde_json::json;
 
-use self::edit::{EditArguments, annotate_for_agent, patch_mirror, request_verification};
+use self::edit::{EditArguments, patch_mirror, request_verification};
 use self::raise::RaiseArguments;
+use self::resync::{ResyncArguments, request_resync};
 use self::status::{StatusArguments, show_mirror};
 use self::switch::{SwitchArguments, switch_over};
 use crate::exit::Exit;
@@ -40,16 +41,6 @@ pub(crate) enum Verb {
     RaiseRevision(RaiseArguments),
 }
 
-/// Arguments of `resync`.
-#[derive(clap::Args, Debug)]
-pub(crate) struct ResyncArguments {
-    #[command(flatten)]
-    change: EditArguments,
-    /// Hash that `status` shows: approves exactly those changes.
-    #[arg(long, value_name = "HASH")]
-    approve: Option<String>,
-}
-
 /// Runs the command.
 pub(crate) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
     match verb {
@@ -57,10 +48,7 @@ pub(crate) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
         Verb::Pause(change) => patch_mirror(&change, &json!({"spec": {"state": "Paused"}})).await,
         Verb::Resume(change) => patch_mirror(&change, &json!({"spec": {"state": "Running"}})).await,
         Verb::Verify(change) => request_verification(&change).await,
-        Verb::Resync(ResyncArguments { change, approve }) => {
-            let annotation_value = approve.unwrap_or_else(|| Timestamp::now().to_string());
-            annotate_for_agent(&change, RESYNC, &annotation_value).await.map(|_| Exit::Done)
-        }
+        Verb::Resync(resync) => request_resync(resync).await,
         Verb::Switch(switch) => switch_over(&switch).await,
         Verb::RaiseRevision(raise) => Box::pin(raise::execute(&raise)).await,
     }

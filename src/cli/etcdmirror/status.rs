@@ -16,6 +16,7 @@ use quorate_report::mirror::status::AgentStatus;
 use serde_json::{Value, json};
 
 use super::edit::read_mirror;
+use super::plan::{approval_request, describe_approval, describe_leftovers, format_changes, format_keys};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
@@ -94,15 +95,12 @@ async fn ask_agent(address: &str) -> Result<(Value, EtcdMirrorStatus), Problem> 
 
 /// What is lost if a site is given up.
 pub(super) fn describe_missing_writes(status: &EtcdMirrorStatus, site: &str) -> String {
-    let age =
-        status.lag.as_ref().and_then(|lag| lag.time.as_ref()).map(|time| format!(", which is {time} old"));
+    let time = status.lag.as_ref().and_then(|lag| lag.time.as_ref());
+    let age = time.map_or_else(|| "whose age is unknown".to_owned(), |time| format!("which is {time} old"));
     if status.source.as_deref() == Some(site)
         && let Some(revision) = status.checkpoint
     {
-        format!(
-            "Writes at {site} after its revision {revision}{} will be missing.",
-            age.map(|age| age + ",").unwrap_or_default()
-        )
+        format!("Writes at {site} after its revision {revision}, {age}, will be missing.")
     } else {
         format!("Writes that only {site} has will be missing.")
     }
@@ -135,7 +133,7 @@ fn format_facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirr
     );
     let mut line = |name: &str, fact: Option<String>| {
         if let Some(fact) = fact {
-            lines += &format!("  {name:<12}{fact}\n");
+            lines += &format!("  {name:<12}{}\n", escape_unprintable(&fact));
         }
     };
     let number = |number: i64| quorate_report::grouped(number.saturating_abs());
@@ -195,30 +193,32 @@ fn format_facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirr
     for site in &status.sites {
         line("Site", Some(site_line(site, is_asked)));
     }
-    line(
-        "Plan",
-        status.plan.as_ref().map(|plan| {
-            let approval = match object {
-                Some(object) => {
-                    format!("kubectl quorate mirror resync {} --approve {}", object.name_any(), plan.hash)
-                }
-                None => format!("write requests: {{resync: {}}} into the agent's file", plan.hash),
-            };
-            format!(
-                "waits for approval: {} to add, {} to overwrite, {} to delete; {approval}",
-                counted(plan.adds, "key"),
-                number(plan.overwrites),
-                number(plan.deletes)
-            )
-        }),
-    );
+    if let Some(plan) = &status.plan {
+        line("Plan", Some(format!("waits for approval: {}", format_changes(plan))));
+        line("Keys", format_keys(plan));
+        line("Approval", Some(describe_approval(plan, status, object)));
+    }
+    let leftovers = status.leftovers.as_ref().map(|leftovers| {
+        let request = approval_request(&leftovers.hash, object);
+        format!("{}. To delete them: {request}", describe_leftovers(leftovers, status))
+    });
+    line("Leftovers", leftovers);
     line("What now", Some(format_advice(status)));
     lines
 }
 
+/// Writes what would control the terminal as in a regular expression, such as `\n` and `\u{1b}`.
+pub(super) fn escape_unprintable(text: &str) -> String {
+    let escape = |character: char| match character {
+        '\\' | '"' | '\'' => character.to_string(),
+        _ => character.escape_debug().to_string(),
+    };
+    text.chars().map(escape).collect()
+}
+
 fn format_lag(object: Option<&EtcdMirror>, status: &EtcdMirrorStatus) -> Option<String> {
     let lag = status.lag.as_ref()?;
-    let time = lag.time.as_ref()?;
+    let time = lag.time.as_deref().unwrap_or("age unknown");
     let revisions =
         lag.revisions.map(|revisions| format!("{}, ", counted(revisions, "revision"))).unwrap_or_default();
     let objective = object.map(|object| format!(" (objective {})", object.spec.lag_objective.time));
@@ -339,7 +339,8 @@ mod tests {
               Verified    equal at 2026-01-02T03:00:00Z, 1,204,331 keys
               Site        south  ok  cluster 424b
               Site        north  ok  cluster 1860
-              Plan        waits for approval: 0 keys to add, 12 to overwrite, 4,100 to delete; kubectl quorate mirror resync dc --approve b3a1
+              Plan        waits for approval: 0 keys to add, 12 to overwrite, 4,100 to delete
+              Approval    The values that it discards are saved at north. To approve it: kubectl quorate mirror resync dc --approve b3a1
               What now    SourceRewound: The source is at revision 700, and was at 1000.
         "#]].assert_eq(&format_details(&object));
         assert_eq!(exit_code(&object.status.unwrap()), Exit::Unavailable);
@@ -400,6 +401,61 @@ mod tests {
         status["plan"] = json!({"hash": "b3a1", "adds": 1, "overwrites": 0, "deletes": 0});
         let text = format_details(&mirror(&json!({}), status));
         assert!(!text.contains(" 1 keys") && !text.contains(" 1 revisions"), "{text}");
+    }
+
+    fn shown_with(field: &str, value: Value) -> String {
+        let mut status = following();
+        status[field] = value;
+        format_details(&mirror(&json!({}), status))
+    }
+
+    #[test]
+    fn an_unknown_age_is_called_unknown() {
+        let text = shown_with("lag", json!({"revisions": 3}));
+        assert!(text.contains("Lag         3 revisions, age unknown (objective 1m)\n"), "{text}");
+        let mut status: EtcdMirrorStatus = serde_json::from_value(following()).unwrap();
+        status.lag = None;
+        assert_eq!(
+            describe_missing_writes(&status, "south"),
+            "Writes at south after its revision 3020127, whose age is unknown, will be missing."
+        );
+    }
+
+    #[test]
+    fn a_plan_names_its_keys_and_may_demand_a_backup() {
+        let plan = |hash: &str| {
+            let keys = ["/a", "/b"];
+            shown_with("plan", json!({"hash": hash, "adds": 1, "overwrites": 2, "deletes": 2, "keys": keys}))
+        };
+        let saved = plan("0123456789ab");
+        assert!(saved.contains("Keys        /a, /b, and 3 more\n"), "{saved}");
+        assert!(saved.contains("are saved at north") && !saved.contains("backup"), "{saved}");
+        let large = plan("backed-up-0123456789ab");
+        let command = "kubectl quorate mirror resync dc --approve backed-up-0123456789ab\n";
+        assert!(large.contains(&format!("Take a backup of north first, then: {command}")), "{large}");
+    }
+
+    #[test]
+    fn leftovers_are_shown_with_the_command_that_deletes_them() {
+        let text = shown_with("leftovers", json!({"keys": 7, "hash": "0123456789ab"}));
+        let line = text.lines().find(|line| line.starts_with("  Leftovers   7 keys at north")).expect(&text);
+        assert!(line.ends_with("kubectl quorate mirror resync dc --approve 0123456789ab"), "{line}");
+        assert!(text.ends_with("What now    Nothing.\n"), "{text}");
+    }
+
+    #[test]
+    fn a_pattern_cannot_control_the_terminal() {
+        let text = shown_with("ignored", json!([{"pattern": "/a\\d\u{1b}[2J\n\u{202e}é", "keys": 1}]));
+        assert!(text.contains(r"Ignored     /a\d\u{1b}[2J\n\u{202e}é  1 key"), "{text:?}");
+    }
+
+    #[tokio::test]
+    async fn an_agent_on_a_host_is_not_ready_with_an_unknown_lag_nor_for_a_switchover_with_a_plan() {
+        let restarted = json!({"phase": "Streaming", "lagSeconds": 3.0, "lagIsUnknown": true});
+        assert_eq!(exit_code(&served(restarted).await.unwrap()), Exit::Degraded);
+        let plan = json!({"hash": "0123456789ab", "adds": 0, "overwrites": 1, "deletes": 0});
+        let status = served(json!({"phase": "Streaming", "readiness": {}, "plan": plan})).await.unwrap();
+        assert!(!quorate_api::condition::is_true(&status.conditions, SWITCHOVER_READY));
     }
 
     async fn served(answer: Value) -> Result<EtcdMirrorStatus, Problem> {
