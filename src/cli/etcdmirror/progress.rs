@@ -7,9 +7,10 @@ use kube::api::Api;
 use kube::runtime::{WatchStreamExt as _, watcher};
 use quorate_api::EtcdMirror;
 use quorate_api::condition::{PAUSED, READY, STALLED, is_true};
-use quorate_api::mirror::{EtcdMirrorSpec, EtcdMirrorStatus, FenceMode};
+use quorate_api::mirror::{EtcdMirrorSpec, EtcdMirrorStatus, FenceMode, SwitchStatus};
 use quorate_api::reason::Reason;
 
+use super::status::escape_unprintable;
 use crate::connect::Host;
 use crate::exit::Exit;
 use crate::problem::Problem;
@@ -17,6 +18,18 @@ use crate::terminal;
 
 /// What a shell reports for a program that Ctrl-C has ended.
 const EXIT_INTERRUPTED: u8 = 130;
+/// The reasons with which a switch is refused, or does not end.
+const REASONS_OF_SWITCH: [Reason; 9] = [
+    Reason::FenceMissing,
+    Reason::FenceRefused,
+    Reason::SwitchRefused,
+    Reason::SwitchUnfinished,
+    Reason::WritersKeptOut,
+    Reason::ActiveMismatch,
+    Reason::FailoverRefused,
+    Reason::SiteReturned,
+    Reason::SiteGivenUp,
+];
 
 /// Prints every step until the switchover has ended. Prints `next_steps` if the wait times out or is interrupted.
 pub(super) async fn follow_switchover(
@@ -38,7 +51,7 @@ pub(super) async fn follow_switchover(
             };
             let (line, ended) = current_step(object, to, before);
             if line != last {
-                terminal::print(&line)?;
+                terminal::print(&format!("{}\n", escape_unprintable(line.trim_end())))?;
                 last = line;
             }
             if let Some(exit) = ended {
@@ -110,12 +123,34 @@ fn status_since(mut status: EtcdMirrorStatus, before: &EtcdMirrorStatus) -> Etcd
     status
 }
 
+/// Whether a Stalled condition with this reason means that the switch has failed, or cannot begin.
+fn fails_switch(
+    spec: &EtcdMirrorSpec,
+    status: &EtcdMirrorStatus,
+    switch: &SwitchStatus,
+    reason: &str,
+) -> bool {
+    let is_one_of =
+        |reasons: &[Reason]| Reason::parse(reason).is_some_and(|reason| reasons.contains(&reason));
+    match switch.step.as_str() {
+        "Done" if status.source.as_ref() == Some(&switch.to) => is_one_of(&[Reason::WritersKeptOut]),
+        _ if is_one_of(&REASONS_OF_SWITCH) => true,
+        _ if may_concern_lost_site(spec, status, reason) => false,
+        // If these refuse the switchover, the agent reports SwitchRefused.
+        "" | "Done" if is_one_of(&[Reason::ForeignWrites]) => false,
+        "" | "Done" if is_one_of(&[Reason::TargetDiffers]) => status.phase.as_deref() == Some("Stalled"),
+        "" | "Done" | "Abort" | "Aborted" => true,
+        // The steps go on as long as the agent runs.
+        _ => status.agent.is_none(),
+    }
+}
+
 /// A line about the switch to `to`, and the exit code if it has ended.
 fn describe_progress(spec: &EtcdMirrorSpec, status: &EtcdMirrorStatus, to: &str) -> (String, Option<Exit>) {
     let switch = status.switch.clone().filter(|switch| switch.to == to).unwrap_or_default();
     let stalled = status.conditions.iter().find(|condition| condition.type_ == STALLED);
     if let Some(stalled) = stalled
-        && !may_concern_lost_site(spec, status, &stalled.reason)
+        && fails_switch(spec, status, &switch, &stalled.reason)
     {
         return (format!("Stalled    {}\n", stalled.message), Some(Exit::Unavailable));
     }
@@ -217,5 +252,36 @@ mod tests {
         let mut fenced = failover;
         fenced["fence"] = json!({"mode": "Roles"});
         assert_eq!(step(&fenced, "InvalidSpec", false), waits, "fence.root lacks the lost site");
+    }
+
+    #[test]
+    fn the_wait_fails_only_if_the_switchover_does() {
+        let exit = |reason: &str, phase: &str, step: Option<&str>| {
+            let source = if matches!(step, Some("Reverse" | "Done")) { "north" } else { "south" };
+            let status = json!({
+                "source": source, "phase": phase, "agent": "dc-agent-1",
+                "switch": step.map(|step| json!({"from": "south", "to": "north", "step": step})),
+                "conditions": [condition("Stalled", "True", reason, "Why.")],
+            });
+            current_step(mirror(&json!({"active": "north"}), status), "north", &EtcdMirrorStatus::default()).1
+        };
+        for reason in ["ForeignWrites", "TargetDiffers"] {
+            assert_eq!(exit(reason, "Streaming", None), None, "the agent decides about {reason}");
+        }
+        for reason in ["ForeignWrites", "SecretDamaged"] {
+            assert_eq!(exit(reason, "Stalled", Some("Drain")), None, "{reason}");
+            assert_eq!(exit(reason, "Stalled", Some("Done")), Some(Exit::Done), "{reason}");
+        }
+        for (reason, phase, step) in [
+            ("SwitchRefused", "Streaming", None),
+            ("SwitchRefused", "Streaming", Some("Verify")),
+            ("PermissionDenied", "Streaming", Some("Abort")),
+            ("TargetDiffers", "Stalled", None),
+            ("SwitchUnfinished", "Stalled", Some("Reverse")),
+            ("SiteReturned", "Stalled", Some("Reverse")),
+            ("WritersKeptOut", "Streaming", Some("Done")),
+        ] {
+            assert_eq!(exit(reason, phase, step), Some(Exit::Unavailable), "{reason} {step:?}");
+        }
     }
 }
