@@ -191,11 +191,12 @@ pub struct EtcdMirrorSpec {
     /// continues where it was.
     #[serde(default)]
     pub state: MirrorState,
-    /// What a first sync may change in the target: AddOnly (it adds missing keys, and stops with the number of
-    /// differences if other keys differ) or Overwrite (it also overwrites keys that differ). Default: AddOnly.
+    /// What a first sync may change in the target: AddOnly (it fills a target that has none of the mirrored keys;
+    /// otherwise every difference needs the approval of status.plan) or Overwrite (it also adds missing keys and
+    /// overwrites keys that differ, without an approval, and so does every later scan). Default: AddOnly.
     #[serde(default)]
     pub initial_sync: InitialSync,
-    /// Whether a first sync may delete mirrored keys that only the target has. If false, it stops with their number.
+    /// Whether scans may delete mirrored keys that only the target has. If false, they need the approval of status.plan.
     /// Default: false.
     #[serde(default)]
     pub prune: bool,
@@ -343,7 +344,7 @@ pub enum MirrorState {
 /// What a first sync may change in the target.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum InitialSync {
-    /// Add missing keys.
+    /// Fill a target that has none of the mirrored keys.
     #[default]
     AddOnly,
     /// Also overwrite keys that differ.

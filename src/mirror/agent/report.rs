@@ -136,7 +136,10 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
     let is_read = known.is_read();
     let failover = if is_read { situation.offered_failover() } else { None };
     let config = &known.config_in_effect(config);
-    let problem = known.problem.clone().or_else(|| blocking_problem(config, report, now));
+    // While a site is silent, the engine tries the direction of the file, whichever site is active.
+    let is_reversed = known.published.as_ref().is_some_and(|active| is_read && active.site != config.active);
+    let blocking = || blocking_problem(config, report, now).map(|problem| name_side(problem, is_reversed));
+    let problem = known.problem.clone().or_else(blocking);
     let urgent_notice =
         known.notice.clone().filter(|notice| known.observes.is_some() && notice.reason.keeps_writers_out());
     let switching = known.switching || known.observes == Some(Observation::Switch);
@@ -327,6 +330,16 @@ fn observed_sites(config: &AgentConfig, report: &Report, known: &AgentFacts) -> 
         }
     };
     config.sites.iter().map(|each| site(&each.name)).collect()
+}
+
+/// Names an unreachable site by its role in the records, if the engine has the opposite direction.
+fn name_side(mut problem: Problem, is_reversed: bool) -> Problem {
+    if is_reversed && problem.reason == ProblemReason::TargetUnreachable {
+        problem.reason = ProblemReason::SourceUnreachable;
+    } else if is_reversed && problem.reason == ProblemReason::SourceUnreachable {
+        problem.reason = ProblemReason::TargetUnreachable;
+    }
+    problem
 }
 
 /// The problem that keeps the mirror from copying.

@@ -215,6 +215,17 @@ mod tests {
     }
 
     #[test]
+    fn a_key_inside_a_certificates_block_or_after_the_last_one_is_not_passed_on() {
+        let made = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap();
+        let good = made.cert.pem();
+        let both = [made.cert.der().to_vec(), made.signing_key.serialize_der()].concat();
+        let joined = pem::encode(&pem::Pem::new("CERTIFICATE", both));
+        assert_eq!(each_certificate(&joined).count(), 0);
+        assert!(only_certificates(&joined).lines().all(|line| line.starts_with("-----")));
+        assert_eq!(only_certificates(&(good.clone() + &made.signing_key.serialize_pem())), good);
+    }
+
+    #[test]
     fn a_key_that_was_cut_off_does_not_damage_the_certificate_after_it() {
         let (good, key) = pair();
         let cut = key.replace("-----END PRIVATE KEY-----\n", "");

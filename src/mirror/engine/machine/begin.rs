@@ -93,7 +93,10 @@ impl Machine {
         if let Some(stop) = self.replication_loop(&sample) {
             return self.stop(stop);
         }
-        let reason = self.reason_to_count(&sample);
+        if self.settings.mode != Mode::DryRun {
+self.clear_unused_target();
+}
+let reason = self.reason_to_count(&sample);
         let lacks_site = sample.site == SeenSite::Absent && self.own.site.is_none();
         self.sample = Some(sample);
         self.link = Link::Up;

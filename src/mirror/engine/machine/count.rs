@@ -11,7 +11,7 @@
 use quorate_report::mirror::status::WaitingPlan;
 
 use super::pages::Bound;
-use super::source::{baseline_of, source_mismatch};
+use super::source::{EMPTY_REVISION, baseline_of, source_mismatch};
 use super::{Baseline, CountReason, Machine, Mode, SourceSample, Stage, Stop};
 use crate::engine::plan::{Tally, is_hash, saves_values};
 use crate::engine::resync::{Counts, Difference, Differing, PageEntry};
@@ -77,6 +77,13 @@ impl Machine {
             self.settings.approved.as_deref().is_some_and(is_hash) && self.approved_plan().is_none();
         (self.settings.resync && has_other_hash && self.running_approval().is_none())
             .then_some(CountReason::Requested)
+    }
+
+    /// Clears a first sync into an etcd that nobody has ever written to, which needs no count.
+    pub(super) fn clear_unused_target(&mut self) {
+        if self.own.revision == EMPTY_REVISION {
+            self.clearance = Some(Clearance { target_revision: EMPTY_REVISION, source: None, approval: None, why: EDITED });
+        }
     }
 
     /// Whether the configuration may mirror keys that do not belong to the mirror yet.

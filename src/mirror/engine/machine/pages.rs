@@ -86,7 +86,7 @@ pub(super) struct PendingOp {
 }
 
 /// End of a comparison.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Bound {
     /// Before this source key.
     Key(Vec<u8>),

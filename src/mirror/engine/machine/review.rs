@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use super::pages::PendingOp;
+use super::pages::{Bound, PendingOp};
 use super::{CountReason, Machine};
 use crate::config::allowed_deletes;
 use crate::engine::plan::{Tally, saves_values};
@@ -27,24 +27,33 @@ pub(super) struct Review {
     leftovers: Tally,
     /// Revisions of other clients' keys that stay.
     foreign: RevisionSet,
-    /// Source keys before this one are in the tallies. A page is read again if a condition fails.
-    tallied_below: Vec<u8>,
+    /// How far the tallies go. A page is read again if a condition fails.
+    tallied: Option<Bound>,
     /// The former configurations of the ledger, each with its last revision.
     former: Vec<(Keyspace, i64)>,
     /// The newest put among the source's keys.
     pub(super) newest_put: LastChange,
 }
 
+impl Review {
+    fn has_tallied(&self, source_key: &[u8]) -> bool {
+        match &self.tallied {
+            None => false,
+            Some(Bound::Key(bound)) => source_key < bound.as_slice(),
+            Some(Bound::End) => true,
+        }
+    }
+}
+
 /// One page of both sides after the comparison.
 pub(super) struct ComparedPage<'a> {
     /// The first source key of the page's range.
     pub(super) start: &'a [u8],
-    /// The source key after the page's range; `None` if there is none.
-    pub(super) end: Option<&'a [u8]>,
+    pub(super) bound: Bound,
     pub(super) source: &'a [PageEntry],
     pub(super) target: &'a [PageEntry],
     pub(super) differing: Vec<Differing>,
-    pub(super) is_last: bool,
+    
 }
 
 impl Machine {
@@ -81,7 +90,7 @@ impl Machine {
     ) -> Result<VecDeque<PendingOp>, CountReason> {
         self.note_newest_put(page.source);
         let mut pending = self.review_leftovers(&page);
-        let is_source_empty = self.scan.source_keys_read == 0 && page.is_last && scan.cursor.is_none();
+        let is_source_empty = self.scan.source_keys_read == 0 && page.bound == Bound::End && scan.cursor.is_none();
         let allowed = allowed_deletes(self.scan.target_keys.unwrap_or(0));
         let mut deletes = scan.deleted;
         for key in page.differing {
@@ -98,12 +107,8 @@ impl Machine {
             }
             self.push_remedy(&mut pending, key, approval, is_counted_delete);
         }
-        if let Some(end) = page.end.filter(|end| *end > self.review.tallied_below.as_slice()) {
-            self.review.tallied_below = end.to_vec();
-        } else if page.end.is_none() || page.is_last {
-            self.review.tallied_below = AFTER_ALL_KEYS.to_vec();
-        }
-        Ok(pending)
+        self.review.tallied = self.review.tallied.take().max(Some(page.bound));
+Ok(pending)
     }
 
     fn note_newest_put(&mut self, source: &[PageEntry]) {
@@ -148,7 +153,7 @@ impl Machine {
 
     fn dispute(&mut self, key: &Differing) {
         self.review.foreign.add([(key.modified, key.modified)]);
-        if key.key >= self.review.tallied_below {
+        if !self.review.has_tallied(&key.key) {
             self.review.disputed.add(key);
             self.review.disputed.pin(&key.target, key.modified);
         }
@@ -199,7 +204,7 @@ impl Machine {
                 self.review.foreign.add([(entry.modified, entry.modified)]);
             } else if approval.is_some() {
                 self.push_remedy(&mut pending, key, approval, false);
-            } else if page.start >= self.review.tallied_below.as_slice() {
+            } else if !self.review.has_tallied(page.start) {
                 self.review.leftovers.add(&key);
                 self.review.leftovers.pin(&entry.key, entry.modified);
             }
@@ -239,5 +244,3 @@ impl Machine {
     }
 }
 
-/// Sorts after every key that is used in practice.
-const AFTER_ALL_KEYS: [u8; 16] = [u8::MAX; 16];

@@ -277,7 +277,7 @@ impl Machine {
         let start = page.span.start.clone();
         if target.more {
             page.target = TargetPart::Unknown;
-            page.span.start = bound.clone().unwrap_or_default();
+            page.span.start = bound.unwrap_or_default();
         }
         self.scan.page = Some(page);
         if self.stage != Stage::Running {
@@ -288,11 +288,10 @@ impl Machine {
         self.learn_leases(compared.leases);
         let page = ComparedPage {
             start: &start,
-            end: bound.as_deref(),
+            bound: bound_after.clone(),
             source: &source,
             target: &target.entries,
             differing: compared.differing,
-            is_last,
         };
         match self.review_page(&scan, page) {
             Ok(pending) => {

@@ -21,7 +21,7 @@ const SAMPLE_TICKS: u32 = 10;
 /// Ticks between two reads of the mirror's own keys in the target while nothing is written there: ten seconds.
 const CONFIRM_TICKS: u32 = 100;
 /// The revision of an empty etcd. A watch from 0 would begin at the current revision.
-const EMPTY_REVISION: i64 = 1;
+pub(super) const EMPTY_REVISION: i64 = 1;
 /// Ticks without an answer after which a watch that should have events is replaced: 15 seconds, three times the worst
 /// leader election.
 const WATCH_TIMEOUT_TICKS: u32 = 150;

@@ -13,8 +13,9 @@ use crate::engine::transaction::{Guard, LEAST_LEVEL, Lease, Node, Op, OwnKey, Tr
 use crate::keyspace::next_key;
 use crate::store::checkpoint::{Checkpoint, LastChange, Owner, Position, Role};
 
-impl Machine {
-    pub(super) fn advance_target(&mut self) {
+
+
+impl Machine { pub(super) fn advance_target(&mut self) {
         if self.target_request.is_some() || !matches!(self.stage, Stage::Running | Stage::Counting(_)) {
             return;
         }
@@ -39,7 +40,9 @@ impl Machine {
         let leases_lost = self.start_comparison_if_due();
         let needs_scan = std::mem::take(&mut self.needs_scan);
         let approval = self.approved_plan().filter(|_| streams);
-        let why = if leases_lost {
+        let first_write = self.ledger.writes.first().filter(|_| streams);
+let was_written_during_scan = first_write.is_some_and(|write| write.revision <= self.foreign.scan_ended_at);
+let why = if leases_lost {
             "leases of the target were lost, or not known"
         } else if needs_scan || is_compacted {
             "history of the source was gone"
@@ -47,12 +50,16 @@ impl Machine {
             "a plan was approved"
         } else if self.needs_confirming_scan() {
             "the source is too old to confirm that nothing is missing"
+        } else if was_written_during_scan {
+            // After a switchover these are mostly the old site's leases, which expire until the scan has replaced them.
+            "others wrote to the target during the last scan"
         } else if self.take_due_repair() {
             "others wrote to the target"
         } else {
             return;
         };
         self.begin_scan(why, approval);
+self.is_repeated_scan = was_written_during_scan;
     }
 
     pub(super) fn counter(&self) -> u64 {
@@ -264,6 +271,7 @@ impl Machine {
     fn scan_ended(&mut self, before: &Position) {
         if before.scan().is_some() {
             self.has_added_keys = false;
+self.foreign.scan_ended_at = if self.is_repeated_scan { 0 } else { self.foreign.newest };
         }
         if matches!(before, Position::Resync(_)) {
             self.resynced = Some(self.resync_summary());
