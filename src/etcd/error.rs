@@ -22,6 +22,8 @@ pub enum EtcdError {
     InvalidLogin,
     /// Credentials are missing or rejected for another reason.
     Unauthenticated,
+    /// The JWT is older than the last change of users or permissions. The request has had no effect.
+    StaleToken,
     UserNotFound,
     RoleNotFound,
     Compacted,
@@ -62,6 +64,7 @@ const TABLE: &[(&str, EtcdError)] = &[
     ("authentication failed", EtcdError::Unauthenticated),
     ("user name is empty", EtcdError::Unauthenticated),
     ("invalid auth token", EtcdError::Unauthenticated),
+    ("revision of auth store is old", EtcdError::StaleToken),
     ("user name not found", EtcdError::UserNotFound),
     ("role name not found", EtcdError::RoleNotFound),
     ("compacted", EtcdError::Compacted),

@@ -4,23 +4,19 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use etcd_client::{Client, Error};
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::error::EtcdError;
 use quorate_report::mirror::leases::HoldingLeases;
 
-use crate::client::connect::{Access, describe_error, reach};
-use crate::client::error::{ErrorKind, RequestError};
-use crate::client::keys::read_at;
-use crate::client::source::PAGE_DEADLINE;
-use crate::client::target::{read_own, with_deadline};
-use crate::client::wire::{PAGE_BYTES, page_of, range_options};
+use crate::client::connect::Access;
 use crate::config::{Config, MirrorId};
 use crate::engine::assembler::WatchEvent;
 use crate::engine::batch::KeyChange;
 use crate::engine::resync::{Compared, Counts, Differing, Nameless, Page, PageEntry, compare};
 use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
 use crate::store::checkpoint::{Checkpoint, Position};
+use crate::switchover::etcd_site::EtcdSite;
+use crate::switchover::site::{RequestError, Site};
 use crate::text::shown;
 
 /// Keys of the first page, while their size is unknown.
@@ -52,16 +48,22 @@ pub struct VerifyResult {
 #[error("{0}")]
 pub struct VerifyError(pub(crate) String);
 
+impl From<RequestError> for VerifyError {
+    fn from(error: RequestError) -> Self {
+        Self(error.to_string())
+    }
+}
+
 /// An etcd, and the revision at which it is read.
-pub(crate) struct AtRevision {
-    pub(crate) client: Client,
+pub(crate) struct AtRevision<'a> {
+    pub(crate) site: &'a dyn Site,
     pub(crate) revision: i64,
 }
 
 /// Reads pages of source and target, each at a fixed revision.
-pub(crate) struct PairReader {
-    source: AtRevision,
-    target: AtRevision,
+pub(crate) struct PairReader<'a> {
+    source: AtRevision<'a>,
+    target: AtRevision<'a>,
     /// Checked mappings and patterns.
     keyspace: Keyspace,
     /// The configuration that `keyspace` was compiled from.
@@ -84,7 +86,17 @@ pub(crate) struct Part {
 
 /// Compares all mirrored keys.
 pub async fn verify(source: &Access, target: &Access, id: &MirrorId) -> Result<VerifyResult, VerifyError> {
-    let reader = connect_reader(source, target, id).await?;
+    let source = EtcdSite::new(source.clone(), id.clone());
+    let target = EtcdSite::new(target.clone(), id.clone());
+    Box::pin(verify_sites(&source, &target)).await
+}
+
+/// Compares all mirrored keys of two sites.
+pub async fn verify_sites(source: &dyn Site, target: &dyn Site) -> Result<VerifyResult, VerifyError> {
+    let TargetState { revision, target_revision, keyspace, config, .. } = TargetState::read(target).await?;
+    let source = AtRevision { site: source, revision };
+    let target = AtRevision { site: target, revision: target_revision };
+    let reader = PairReader::new(source, target, config, keyspace);
     let mut result = VerifyResult {
         revision: reader.source.revision,
         target_revision: reader.target.revision,
@@ -100,43 +112,6 @@ pub async fn verify(source: &Access, target: &Access, id: &MirrorId) -> Result<V
             Some(end) => cursor = Some(end),
             None => break,
         }
-    }
-    Ok(result)
-}
-
-/// Compares only the keys of these changes of the source, up to the revision of the checkpoint. All others were found equal
-/// before. The changes must have been read after `target_state`: otherwise a later change could look like a difference.
-pub async fn verify_changed(
-    target_state: &TargetState,
-    target: &Access,
-    id: &MirrorId,
-    changes: &[WatchEvent],
-) -> Result<VerifyResult, VerifyError> {
-    let copied = changes.iter().filter(|event| event.revision <= target_state.revision);
-    let newest: BTreeMap<&[u8], &WatchEvent> =
-        copied.map(|event| (event.change.key.as_slice(), event)).collect();
-    let newest = newest.into_values().collect::<Vec<_>>();
-    let holding = id.holding_leases();
-    let read = futures::stream::iter(split_into_batches(&newest)).map(|batch| target_state.entries(batch));
-    let read: Vec<_> = read
-        .buffered(MAX_CONCURRENT_BATCHES)
-        .try_collect()
-        .await
-        .map_err(|error| VerifyError(describe_error(target, &error)))?;
-    let revision = target_state.revision;
-    let target_revision = target_state.target_revision;
-    let mut result = VerifyResult { revision, target_revision, counts: Counts::default(), named: Vec::new() };
-    for (event, in_target) in newest.into_iter().zip(read.into_iter().flatten()) {
-        let KeyChange { key, value, lease } = event.change.clone();
-        let in_source = value.map(|value| PageEntry { key, value, lease, modified: event.revision });
-        let compared = compare(
-            &target_state.keyspace,
-            target_state.config.leases,
-            holding,
-            in_source.as_slice(),
-            in_target.as_slice(),
-        );
-        result.add(compared.map_err(nameless_key_error)?);
     }
     Ok(result)
 }
@@ -158,8 +133,8 @@ fn split_into_batches<'a>(changes: &'a [&'a WatchEvent]) -> Vec<&'a [&'a WatchEv
 }
 
 /// The target at one revision, with the checkpoint that it had then.
-pub struct TargetState {
-    client: Client,
+pub struct TargetState<'a> {
+    site: &'a dyn Site,
     /// Revision of the source.
     revision: i64,
     target_revision: i64,
@@ -167,51 +142,65 @@ pub struct TargetState {
     config: Config,
 }
 
-impl TargetState {
+impl<'a> TargetState<'a> {
+    /// Reads the target's checkpoint and its present revision. The revision of the checkpoint would hide all that other clients
+    /// have written since.
+    pub async fn read(site: &'a dyn Site) -> Result<Self, VerifyError> {
+        let own = site.read_own_keys().await?;
+        let Some(stored) = own.checkpoint else {
+            return Err(VerifyError(format!(
+                "the target has no checkpoint of the mirror {:?}",
+                site.id().as_str()
+            )));
+        };
+        let checkpoint =
+            Checkpoint::parse(&stored.value).map_err(|problem| VerifyError(problem.to_string()))?;
+        let Position::Stream { revision, offset: 0 } = checkpoint.position else {
+            return Err(VerifyError(format!(
+                "the mirror is in the phase {}: nothing to compare yet",
+                checkpoint.position.phase()
+            )));
+        };
+        let keyspace = checkpoint.config.keyspace().map_err(|problem| VerifyError(problem.to_string()))?;
+        Ok(Self { site, revision, target_revision: own.revision, keyspace, config: checkpoint.config })
+    }
+
+    /// Compares only the keys of these changes of the source, up to the revision of the checkpoint. All others were found equal
+    /// before. The changes must have been read after this state: otherwise a later change could look like a difference.
+    pub async fn verify_changed(&self, changes: &[WatchEvent]) -> Result<VerifyResult, VerifyError> {
+        let Self { revision, target_revision, .. } = *self;
+        let copied = changes.iter().filter(|event| event.revision <= revision);
+        let newest: BTreeMap<&[u8], &WatchEvent> =
+            copied.map(|event| (event.change.key.as_slice(), event)).collect();
+        let newest = newest.into_values().collect::<Vec<_>>();
+        let holding = self.site.id().holding_leases();
+        let read = futures::stream::iter(split_into_batches(&newest)).map(|batch| self.entries(batch));
+        let read: Vec<_> = read.buffered(MAX_CONCURRENT_BATCHES).try_collect().await?;
+        let mut result =
+            VerifyResult { revision, target_revision, counts: Counts::default(), named: Vec::new() };
+        for (event, in_target) in newest.into_iter().zip(read.into_iter().flatten()) {
+            let KeyChange { key, value, lease } = event.change.clone();
+            let in_source = value.map(|value| PageEntry { key, value, lease, modified: event.revision });
+            let compared = compare(
+                &self.keyspace,
+                self.config.leases,
+                holding,
+                in_source.as_slice(),
+                in_target.as_slice(),
+            );
+            result.add(compared.map_err(nameless_key_error)?);
+        }
+        Ok(result)
+    }
+
     /// The target's entries for these changes.
-    async fn entries(&self, changes: &[&WatchEvent]) -> Result<Vec<Option<PageEntry>>, Error> {
+    async fn entries(&self, changes: &[&WatchEvent]) -> Result<Vec<Option<PageEntry>>, RequestError> {
         let name = |event: &&WatchEvent| match self.keyspace.of_source(&event.change.key) {
             Fate::Mirrored(name) => name,
             Fate::Ignored | Fate::OwnKey | Fate::Outside | Fate::Nameless => event.change.key.clone(),
         };
-        let keys: Vec<Vec<u8>> = changes.iter().map(name).collect();
-        let kv = self.client.kv_client().max_decoding_message_size(PAGE_BYTES);
-        let reads = with_deadline(read_at(&kv, &keys, self.target_revision)).await?;
-        Ok(reads.into_iter().map(|read| page_of(read).entries.into_iter().next()).collect())
+        self.site.entries(changes.iter().map(name).collect(), self.target_revision).await
     }
-}
-
-async fn connect_reader(source: &Access, target: &Access, id: &MirrorId) -> Result<PairReader, VerifyError> {
-    let (source, target_state) = tokio::try_join!(connect_to_side(source), target_state(target, id))?;
-    let TargetState { client, revision, target_revision, keyspace, config } = target_state;
-    let source = AtRevision { client: source, revision };
-    let target = AtRevision { client, revision: target_revision };
-    Ok(PairReader::new(source, target, config, keyspace, id))
-}
-
-async fn connect_to_side(access: &Access) -> Result<Client, VerifyError> {
-    reach(access).await.map_err(|error| VerifyError(error.to_string()))
-}
-
-/// Reads the target's checkpoint and its present revision. The revision of the checkpoint would hide all that other clients
-/// have written since.
-pub async fn target_state(target: &Access, id: &MirrorId) -> Result<TargetState, VerifyError> {
-    let client = connect_to_side(target).await?;
-    let own = with_deadline(read_own(&client, id))
-        .await
-        .map_err(|error| VerifyError(describe_error(target, &error)))?;
-    let Some(stored) = own.checkpoint else {
-        return Err(VerifyError(format!("the target has no checkpoint of the mirror {:?}", id.as_str())));
-    };
-    let checkpoint = Checkpoint::parse(&stored.value).map_err(|problem| VerifyError(problem.to_string()))?;
-    let Position::Stream { revision, offset: 0 } = checkpoint.position else {
-        return Err(VerifyError(format!(
-            "the mirror is in the phase {}: nothing to compare yet",
-            checkpoint.position.phase()
-        )));
-    };
-    let keyspace = checkpoint.config.keyspace().map_err(|problem| VerifyError(problem.to_string()))?;
-    Ok(TargetState { client, revision, target_revision: own.revision, keyspace, config: checkpoint.config })
 }
 
 impl VerifyResult {
@@ -227,15 +216,14 @@ fn nameless_key_error(Nameless(key): Nameless) -> VerifyError {
     VerifyError(format!("the key {} has no target name", shown(&key)))
 }
 
-impl PairReader {
+impl<'a> PairReader<'a> {
     pub(crate) fn new(
-        source: AtRevision,
-        target: AtRevision,
+        source: AtRevision<'a>,
+        target: AtRevision<'a>,
         config: Config,
         keyspace: Keyspace,
-        id: &MirrorId,
     ) -> Self {
-        let holding = id.holding_leases();
+        let holding = target.site.id().holding_leases();
         let keys = AtomicUsize::new(FIRST_PAGE_KEYS);
         Self { source, target, keyspace, config, holding, keys }
     }
@@ -273,11 +261,11 @@ impl PairReader {
     }
 
     /// Reads one page, with fewer keys if the answer is too large or takes too long.
-    async fn read(&self, etcd: &AtRevision, span: &Span) -> Result<Page, VerifyError> {
+    async fn read(&self, etcd: &AtRevision<'_>, span: &Span) -> Result<Page, VerifyError> {
         let revision = etcd.revision;
         loop {
             let keys = self.keys.load(Ordering::Relaxed);
-            match read_page(&etcd.client, span, revision, keys).await {
+            match etcd.site.page(span.clone(), keys, revision).await {
                 Ok(page) => {
                     self.keys.store(
                         page.next_size(keys, INTENDED_PAGE_BYTES).min(Page::MOST_KEYS),
@@ -294,7 +282,7 @@ impl PairReader {
                          happens again, raise the retention of both sides (--auto-compaction-retention)"
                     )));
                 }
-                Err(error) => return Err(VerifyError(error.to_string())),
+                Err(error) => return Err(error.into()),
             }
         }
     }
@@ -304,17 +292,5 @@ fn page_bound(page: &Page, span: &Span) -> Option<Vec<u8>> {
     match page.entries.last() {
         Some(entry) if page.more => Some(next_key(&entry.key)),
         Some(_) | None => span.end.clone(),
-    }
-}
-
-async fn read_page(client: &Client, span: &Span, revision: i64, keys: usize) -> Result<Page, RequestError> {
-    let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
-    let options = range_options(span, keys).with_revision(revision);
-    match tokio::time::timeout(PAGE_DEADLINE, kv.get(span.start.clone(), Some(options))).await {
-        Err(_) => Err(RequestError::new(
-            ErrorKind::Timeout,
-            format!("no answer within {}s", PAGE_DEADLINE.as_secs()),
-        )),
-        Ok(answer) => answer.map(page_of).map_err(|error| RequestError::etcd(&error)),
     }
 }

@@ -17,15 +17,16 @@ impl Agent {
                 NextAction::Follow(config) | NextAction::NoFence(config) | NextAction::NotAsked(config) => {
                     Box::pin(self.copy(&config)).await
                 }
-                NextAction::TakeBack { old, to } => self.take_back(&old, &to).await,
-                NextAction::Switch { old, to } => self.switch(&old, &to).await,
-                NextAction::Return { old, to, term } => self.bring_back(&old, &to, term).await,
-                NextAction::Reverse { old, to, term } => self.end_switch(&old, &to, term).await,
+                NextAction::TakeBack { old, .. } => self.take_back(&old).await,
+                NextAction::Switch { old, .. } => self.switch(&old).await,
+                NextAction::Return { old, term, .. } => self.bring_back(&old, term).await,
+                NextAction::Reverse { old, term, .. } => self.end_switch(&old, term).await,
             }
         };
         tokio::select! {
-            outcome = work => outcome,
+            biased;
             () = self.wait_for_other_action(config) => RunOutcome::Again,
+            outcome = work => outcome,
         }
     }
 
@@ -37,12 +38,12 @@ impl Agent {
         let next_action = next_action(config, &records, state.agree(config));
         state.lacks_records = records.iter().any(Option::is_none);
         let lacks_records = state.lacks_records;
-        if let NextAction::Switch { old, to }
-        | NextAction::TakeBack { old, to }
-        | NextAction::Reverse { old, to, .. } = &next_action
+        if let NextAction::Switch { old, .. }
+        | NextAction::TakeBack { old, .. }
+        | NextAction::Reverse { old, .. } = &next_action
         {
             if old.fences_roles() && engine_settings::writers(old, &old.active).is_ok() {
-                state.open_switch = Some((old.clone(), to.clone()));
+                state.open_switch = Some(old.clone());
             }
         } else if !lacks_records {
             state.open_switch = None;

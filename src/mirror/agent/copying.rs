@@ -9,11 +9,10 @@ use super::config::{AgentConfig, Requests};
 use super::engine_settings;
 use super::run::{Agent, COMPARISON_RETRY_PAUSE, RunOutcome, State};
 use super::status::{Problem, Verification};
-use crate::client::connect::Access;
-use crate::config::MirrorId;
 use crate::engine::resync::Counts;
-use crate::run::{Ended, RunRequest, run};
-use crate::verify::{VerifyResult, verify};
+use crate::run::{Ended, RunRequest};
+use crate::switchover::site::Site;
+use crate::verify::{VerifyResult, verify_sites};
 
 impl Agent {
     /// Copies, and compares both sides regularly.
@@ -29,15 +28,15 @@ impl Agent {
         } else {
             interval
         };
-        let source = request.source.clone();
-        let target = request.target.clone();
         let id = request.settings.id.clone();
-        let compare = self.compare(&source, &target, id.clone(), first_wait, interval);
+        let source = self.site(config, &id, &config.active);
+        let target = self.site(config, &id, config.other(&config.active));
         tokio::select! {
-            ended = self.mirror(request) => RunOutcome::Ended(ended),
-            never = compare => match never {},
+            biased;
+            never = self.compare(source.as_ref(), target.as_ref(), first_wait, interval) => match never {},
             never = self.keep_revision_ahead(config, &id, false) => match never {},
             never = Box::pin(self.record_queues(config)) => match never {},
+            ended = self.mirror(request) => RunOutcome::Ended(ended),
         }
     }
 
@@ -77,7 +76,7 @@ impl Agent {
 
     /// Runs the engine until it stops for good.
     pub(super) async fn mirror(&self, request: RunRequest) -> Ended {
-        match run(request, self.shared_report.clone(), std::future::pending()).await {
+        match self.environment.run_engine(request, self.shared_report.clone()).await {
             Ok(ended) => ended,
             // The settings were validated when the request was built.
             Err(error) => {
@@ -91,16 +90,15 @@ impl Agent {
     /// wanted, because copying would stop with it.
     async fn compare(
         &self,
-        source: &Access,
-        target: &Access,
-        id: MirrorId,
+        source: &dyn Site,
+        target: &dyn Site,
         first_wait: Option<Duration>,
         interval: Option<Duration>,
     ) -> Infallible {
         let mut next_wait = first_wait;
         while let Some(wait) = next_wait {
             tokio::time::sleep(wait).await;
-            next_wait = match verify(source, target, &id).await {
+            next_wait = match verify_sites(source, target).await {
                 Ok(verdict) => {
                     self.record_comparison(&verdict);
                     interval
@@ -110,6 +108,8 @@ impl Agent {
                     Some(COMPARISON_RETRY_PAUSE)
                 }
             };
+            source.disconnect();
+            target.disconnect();
         }
         std::future::pending().await
     }

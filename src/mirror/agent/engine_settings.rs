@@ -13,7 +13,6 @@ use crate::engine::pace::Pace;
 use crate::keyspace::{InvalidKeyspace, Mapping, Side};
 use crate::run::RunRequest;
 use crate::switchover::permissions::Writers;
-use crate::switchover::steps::BothSides;
 
 /// The engine's settings. `resync` is set if the file requests a new scan.
 pub fn run_request(config: &AgentConfig, resync: bool) -> Result<RunRequest, Problem> {
@@ -27,8 +26,7 @@ pub fn run_request(config: &AgentConfig, resync: bool) -> Result<RunRequest, Pro
     }
     .in_order();
     keys.keyspace().map_err(|error| new_problem(problem_reason(&error), error.to_string()))?;
-    let id = MirrorId::new(&config.id)
-        .map_err(|error| new_problem(ProblemReason::MappingInvalid, error.to_string()))?;
+    let id = mirror_id(config)?;
     Ok(RunRequest {
         settings: RunSettings {
             id,
@@ -48,6 +46,11 @@ pub fn run_request(config: &AgentConfig, resync: bool) -> Result<RunRequest, Pro
         target: access(target),
         pace: Pace { keys: config.limits.keys_per_second, bytes: config.limits.bytes_per_second },
     })
+}
+
+/// The mirror's ID.
+pub(super) fn mirror_id(config: &AgentConfig) -> Result<MirrorId, Problem> {
+    MirrorId::new(&config.id).map_err(|error| new_problem(ProblemReason::MappingInvalid, error.to_string()))
 }
 
 /// The source and the target.
@@ -90,8 +93,8 @@ pub fn writers(config: &AgentConfig, site: &str) -> Result<Option<Writers>, Prob
     }))
 }
 
-/// Access to both sides for a switch.
-pub(super) fn access_to_both_sites(old: &AgentConfig, to: &str) -> Result<BothSides, Problem> {
+/// Which keys are where after a switch.
+pub(super) fn reverse_config(old: &AgentConfig) -> Result<Config, Problem> {
     let renames_keys = old
         .mappings
         .iter()
@@ -102,14 +105,7 @@ pub(super) fn access_to_both_sites(old: &AgentConfig, to: &str) -> Result<BothSi
                 .to_owned(),
         ));
     }
-    let forward = run_request(old, false)?;
-    let backward = run_request(&old.with_active(to), false)?;
-    Ok(BothSides {
-        id: forward.settings.id,
-        old: forward.source,
-        new: forward.target,
-        back: backward.settings.config,
-    })
+    Ok(run_request(&old.with_active(old.other(&old.active)), false)?.settings.config)
 }
 
 /// The mirror's own access to a site.

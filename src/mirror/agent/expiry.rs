@@ -2,18 +2,22 @@
 //! This runs beside all duties, so a restarted agent finishes it; see [`leases`](crate::switchover::leases).
 
 use std::convert::Infallible;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::config::{ActiveSite, AgentConfig};
 use super::duty::Records;
-use super::engine_settings::{access_to_both_sites, strongest_access};
+use super::engine_settings::{site_access, strongest_access};
+use super::handover::{connect_to_site, switch_error};
 use super::run::Agent;
 use super::sites::read_records;
 use super::status::Problem;
 use crate::config::LeasePolicy;
 use crate::store::checkpoint::FIRST_TERM;
 use crate::switchover::leases::sessions;
-use crate::switchover::steps::{BothSides, SwitchError, connect_to_site, expire, switch_error};
+use crate::switchover::site::BothSides;
+use crate::switchover::steps::SwitchError;
 
 /// How often the readings are checked for a new term.
 const TERM_CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -71,7 +75,7 @@ impl Agent {
 
     async fn end_leases_of_term(&self, config: &AgentConfig, active: &ActiveSite) -> Result<(), Problem> {
         let old = config.with_active(config.other(&active.site));
-        let pair = access_to_both_sites(&old, &active.site)?;
+        let pair = self.both_sites(&old)?;
         let started_at = Instant::now();
         let mut answered_at = Instant::now();
         let mut are_sessions_ended = false;
@@ -116,12 +120,12 @@ async fn end_sessions(
     pair: &BothSides,
     has_waited_too_long: bool,
 ) -> Result<bool, SwitchError> {
-    let access = &pair.old;
+    let access = &site_access(old, &old.active);
     let follower = connect_to_site(access).await?;
     let active = match old.leases {
         // The leases that are left have clients at the new site.
         LeasePolicy::Recreate if has_waited_too_long => {
-            return sessions::delete_list(&follower, &pair.id)
+            return sessions::delete_list(&follower, pair.id())
                 .await
                 .map(|()| true)
                 .map_err(switch_error(access));
@@ -129,15 +133,15 @@ async fn end_sessions(
         LeasePolicy::Recreate => Some(connect_to_site(&strongest_access(old, old.other(&old.active))).await?),
         LeasePolicy::Strip | LeasePolicy::Skip => None,
     };
-    sessions::revoke_empty(&follower, active.as_ref(), &pair.id, &pair.keyspace()?)
+    sessions::revoke_empty(&follower, active.as_ref(), pair.id(), &pair.keyspace()?)
         .await
         .map_err(switch_error(access))
 }
 
 /// Starts the expiry of the copies if the site is still active in `term`. At a follower the copies must stay.
 async fn expire_copies(pair: &BothSides, term: u64) -> Result<(), SwitchError> {
-    match read_records(&pair.new, &pair.id).await {
-        Some(own) if is_active_in(&own, term) => expire(&pair.new, &pair.id, &pair.back).await,
+    match read_records(pair.new.own()).await {
+        Some(own) if is_active_in(&own, term) => Ok(pair.new.own().expire_copies(&pair.keyspace()?).await?),
         Some(_) => Ok(()),
         None => Err(SwitchError("the active site does not answer".to_owned())),
     }

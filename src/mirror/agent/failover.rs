@@ -1,23 +1,25 @@
 //! Carries out the [duties](super::duty) that concern one site: a failover, and what the agent beside the active site must do
 //! when the other agent cannot.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use tokio::time::Instant;
+
+use super::abort::try_to_cancel;
 use super::config::{AgentConfig, Revisions};
 use super::duty::Records;
-use super::engine_settings::{access_to_both_sites, site_access, writers};
+use super::engine_settings::writers;
 use super::next_action::kept_out;
-use super::opening::{admit_writers, let_expire, raise_revision};
+use super::opening::{admit_writers, complete_promotion, let_expire};
+use super::progress::Step;
 use super::run::{Agent, RECORDS_RECHECK_PAUSE, RunOutcome};
-use super::sites::{LOST_AFTER_SILENCE, Reader, read_records};
+use super::sites::{LOST_AFTER_SILENCE, read_records, read_site};
 use super::status::Problem;
-use super::switchover::FOLLOWER_ANSWER_DEADLINE;
 use crate::config::{LeasePolicy, MirrorId};
 use crate::store::checkpoint::Opening;
 use crate::switchover::loss::{self, Unsent};
-use crate::switchover::permissions;
 use crate::switchover::revisions::MARGIN;
-use crate::switchover::steps::{KEPT_OUT, take_back};
+use crate::switchover::steps::{Cancellation, KEPT_OUT};
 
 /// Pause between the attempts to read the lost site before a failover.
 const LOST_SITE_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -45,15 +47,15 @@ impl Agent {
         silent_since: Instant,
     ) -> Result<(), Problem> {
         let lost = config.other(site);
-        let pair = access_to_both_sites(&config.with_active(lost), site)?;
+        let pair = self.both_sites(&config.with_active(lost))?;
         let own = self.reading(site);
         let other = self.reading(lost);
         let Some(own_records) = own.sight.records() else { return Ok(()) };
-        let mut reader = Reader::new(&pair.old, &pair.id);
         while other.sight.is_lost() && silent_since.elapsed() < LOST_AFTER_SILENCE {
             tokio::time::sleep(LOST_SITE_POLL_INTERVAL).await;
             let read =
-                tokio::time::timeout_at((silent_since + LOST_AFTER_SILENCE).into(), reader.read(None)).await;
+                tokio::time::timeout_at(silent_since + LOST_AFTER_SILENCE, read_site(pair.old.own(), None))
+                    .await;
             if read.is_ok_and(|reading| !reading.sight.is_lost()) {
                 return Ok(());
             }
@@ -75,10 +77,10 @@ impl Agent {
         let may_have_queues = config.leases == LeasePolicy::Recreate && !own_records.is_active();
         let above = above.or(may_have_queues.then_some(0));
         self.begin_anew(lost, site);
-        self.step("Promote");
-        loss::take_over(&pair.new, &pair.id, &own_records.keys.site, Opening { term, above }).await?;
+        self.step(Step::Promote);
+        loss::take_over(pair.new.own(), &own_records.keys.site, Opening { term, above }).await?;
         let opened = self.open(config, site).await;
-        let records = read_records(&pair.new, &pair.id).await;
+        let records = read_records(pair.new.own()).await;
         let follower_records = if own_records.is_active() { None } else { records };
         let missing = match follower_records {
             Some(Records { is_exact: true, .. }) => {
@@ -97,38 +99,29 @@ impl Agent {
     /// leased keys.
     pub(super) async fn open(&self, config: &AgentConfig, site: &str) -> Result<(), Problem> {
         let old = config.with_active(config.other(site));
-        let pair = access_to_both_sites(&old, site)?;
-        raise_revision(&old, &pair, site).await?;
+        let pair = self.both_sites(&old)?;
+        complete_promotion(&old, &pair).await?;
         // The other site may be back by now, and its agent may fence this one for a switch.
         let skips_admission =
-            matches!(writers(config, site), Ok(Some(_))) && !loss::begin_opening(&pair.new, &pair.id).await?;
-        let kept_out = if skips_admission { None } else { admit_writers(&old, &pair, site).await };
-        let_expire(&pair, site).await;
+            matches!(writers(config, site), Ok(Some(_))) && !loss::begin_opening(pair.new.own()).await?;
+        let admitted = if skips_admission { Ok(()) } else { admit_writers(&old, &pair).await };
+        let_expire(&old, &pair).await;
         self.state().known.problem = None;
-        kept_out.map_or(Ok(()), Err)
+        admitted
     }
 
     /// Records the refusal of `givesUp` at each site that answers: the agent there must not withdraw its site in a later outage.
     pub(super) async fn refuse(&self, config: &AgentConfig, id: &MirrorId) -> Result<(), Problem> {
         let Some(gives_up) = &config.gives_up else { return Ok(()) };
+        let record_at = async |name: &str| {
+            loss::record_refusal(self.site(config, id, name).as_ref(), gives_up.term, gives_up.attempt).await
+        };
         if self.reading(&gives_up.site).sight.records().is_some()
-            && let Err(error) = loss::record_refusal(
-                &site_access(config, &gives_up.site),
-                id,
-                gives_up.term,
-                gives_up.attempt,
-            )
-            .await
+            && let Err(error) = record_at(&gives_up.site).await
         {
             tracing::warn!("the refusal of givesUp was not recorded at {}: {error}", gives_up.site);
         }
-        Ok(loss::record_refusal(
-            &site_access(config, config.other(&gives_up.site)),
-            id,
-            gives_up.term,
-            gives_up.attempt,
-        )
-        .await?)
+        Ok(record_at(config.other(&gives_up.site)).await?)
     }
 
     /// Moves a follower to the term in which the active site has continued without it.
@@ -143,7 +136,8 @@ impl Agent {
         let Some(records) = reading.sight.records().filter(|records| !records.is_active()) else {
             return Ok(());
         };
-        Ok(loss::move_follower_to_term(&site_access(config, site), id, &records.keys.site, term).await?)
+        Ok(loss::move_follower_to_term(self.site(config, id, site).as_ref(), &records.keys.site, term)
+            .await?)
     }
 
     /// Waits for the agent that closed the fence, and then lets the writers in if no promotion can follow.
@@ -151,24 +145,23 @@ impl Agent {
         if self.reading(site).sight.records().is_none_or(|own| own.unsent != Some(Unsent::Lifting)) {
             tokio::time::sleep(FENCE_OVERDUE_AFTER).await;
         }
-        let pair = access_to_both_sites(&config.with_active(site), config.other(site))?;
+        let pair = self.both_sites(&config.with_active(site))?;
         let no_root =
             || kept_out(site, "this file has no fence with root's credentials to restore their permissions");
-        let root = writers(config, site)?.ok_or_else(no_root)?.root;
-        // `Some(false)` if the follower was promoted already; `None` if it does not answer.
-        let is_cancelled =
-            tokio::time::timeout(FOLLOWER_ANSWER_DEADLINE, take_back(&pair)).await.ok().and_then(Result::ok);
-        if is_cancelled == Some(false)
-            || !loss::begin_lifting(&root, &pair.id, fenced_at, is_cancelled.is_some()).await?
+        writers(config, site)?.ok_or_else(no_root)?;
+        let root = pair.old.strongest();
+        let cancellation = try_to_cancel(pair.new.own()).await;
+        if cancellation == Some(Cancellation::TooLate)
+            || !loss::begin_lifting(root, fenced_at, cancellation.is_some()).await?
         {
             return Ok(());
         }
         // From here on this agent's own writes change its duty, which must not interrupt it.
         self.state().known.switching = true;
-        permissions::give_back(&root, &pair.id).await.map_err(|error| kept_out(site, &error.to_string()))?;
+        root.restore_permissions().await.map_err(|error| kept_out(site, &error.to_string()))?;
         tracing::warn!(
             "writers of {site} have their permissions again: the switch that fenced them did not go on"
         );
-        Ok(loss::delete_own_key(&root, &pair.id, "unsent").await?)
+        Ok(loss::clear_unsent(root).await?)
     }
 }

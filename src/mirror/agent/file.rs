@@ -18,6 +18,7 @@ use super::sites::read_records;
 use super::status::Problem;
 use crate::engine::machine::Mode;
 use crate::run::RunRequest;
+use crate::switchover::etcd_site::EtcdSite;
 
 /// The default of `verify.interval` in seconds, as in an EtcdMirror.
 const DEFAULT_INTERVAL: u64 = 24 * 60 * 60;
@@ -67,7 +68,9 @@ pub async fn dry_run(config: &AgentConfig) -> Result<(RunRequest, Vec<String>), 
     };
     let mut notes: Vec<String> = unencrypted_endpoints(config).into_iter().map(unencrypted_note).collect();
     let id = &request.settings.id;
-    let (source, target) = tokio::join!(read_records(&request.source, id), read_records(&request.target, id));
+    let source = EtcdSite::new(request.source.clone(), id.clone());
+    let target = EtcdSite::new(request.target.clone(), id.clone());
+    let (source, target) = tokio::join!(read_records(&source), read_records(&target));
     match (source, target) {
         // With the name of the active site, the engine would first write the source's key `site`.
         (None, _) => request.settings.active = None,

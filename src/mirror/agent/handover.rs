@@ -1,26 +1,26 @@
 //! Hands the leases and the order of the locks over to the follower; see [`leases`](crate::switchover::leases).
 
 use std::convert::Infallible;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use etcd_client::{Client, Error};
 use quorate_client::error::error_message;
+use tokio::time::Instant;
 
+use super::comparison::read_source_changes;
 use super::config::AgentConfig;
-use super::drain::read_source_changes;
-use super::engine_settings::{access_to_both_sites, strongest_access};
+use super::engine_settings::strongest_access;
 use super::run::Agent;
 use super::status::Problem;
-use crate::client::connect::{Access, describe_error};
+use crate::client::connect::{Access, describe_error, reach};
 use crate::config::{LeasePolicy, MirrorId};
 use crate::keyspace::Keyspace;
-use crate::run::RunRequest;
 use crate::switchover::leases::copies::ActiveLeases;
 use crate::switchover::leases::listing::is_unlistable;
+use crate::switchover::leases::order;
 use crate::switchover::leases::queues::RecordedOrder;
-use crate::switchover::leases::{order, sessions};
-use crate::switchover::permissions::Writers;
-use crate::switchover::steps::{BothSides, SwitchError, connect_to_site, switch_error};
+use crate::switchover::site::BothSides;
+use crate::switchover::steps::SwitchError;
 
 /// How often the order of the locks is recorded for a failover. That costs the active site a request for each lease.
 const RECORD_INTERVAL: Duration = Duration::from_mins(1);
@@ -45,10 +45,10 @@ struct Sites {
 impl Sites {
     fn of(config: &AgentConfig, pair: &BothSides) -> Result<Self, SwitchError> {
         Ok(Self {
-            id: pair.id.clone(),
+            id: pair.id().clone(),
             active: strongest_access(config, &config.active),
             follower: strongest_access(config, config.other(&config.active)),
-            keyspace: pair.back.reversed().keyspace().map_err(|error| SwitchError(error.to_string()))?,
+            keyspace: pair.forward_keyspace()?,
         })
     }
 
@@ -83,14 +83,12 @@ pub(super) async fn prepare_handover(
     let sites = Sites::of(old, pair)?;
     if old.leases != LeasePolicy::Recreate {
         // The follower's sessions from before the last switch could be renewed once it is active again.
-        let revoked =
-            sessions::revoke_empty(&connect_to_site(&pair.new).await?, None, &pair.id, &sites.keyspace).await;
-        revoked.map_err(switch_error(&pair.new))?;
+        pair.new.own().revoke_empty_sessions(&sites.keyspace).await?;
         return Ok(None);
     }
     let (active, follower) = sites.connect().await?;
     let Some(mut leases) = sites.read_leases(&active).await? else { return Ok(None) };
-    let copied = leases.copy_missing(&active, &follower, &pair.id).await;
+    let copied = leases.copy_missing(&active, &follower, pair.id()).await;
     if unless_unlistable(copied, &sites.follower)?.is_none() {
         return Ok(None);
     }
@@ -100,14 +98,10 @@ pub(super) async fn prepare_handover(
 
 impl Handover {
     /// Hands over what has changed since the preparation. Writers are kept out by now.
-    pub(super) async fn complete(
-        &mut self,
-        request: &RunRequest,
-        writers: Option<&Writers>,
-    ) -> Result<(), Problem> {
+    pub(super) async fn complete(&mut self, pair: &BothSides) -> Result<(), Problem> {
         let Self { sites, leases } = self;
         let (clients, changes) =
-            tokio::join!(sites.connect(), read_source_changes(request, writers, leases.revision));
+            tokio::join!(sites.connect(), read_source_changes(pair, &sites.keyspace, leases.revision));
         let (active, follower) = clients?;
         match changes {
             Some(changes) => leases.apply(&changes),
@@ -145,10 +139,7 @@ pub(super) async fn outlive_sessions(handover: Option<&Handover>) {
 }
 
 /// `None` if the leases cannot be listed. The readiness check has warned of that, and the switchover continues without them.
-pub(super) fn unless_unlistable<T>(
-    result: Result<T, Error>,
-    site: &Access,
-) -> Result<Option<T>, SwitchError> {
+fn unless_unlistable<T>(result: Result<T, Error>, site: &Access) -> Result<Option<T>, SwitchError> {
     match result {
         Err(error) if is_unlistable(&error) => {
             tracing::warn!(
@@ -159,6 +150,14 @@ pub(super) fn unless_unlistable<T>(
         }
         result => result.map(Some).map_err(switch_error(site)),
     }
+}
+
+pub(super) async fn connect_to_site(access: &Access) -> Result<Client, SwitchError> {
+    Ok(reach(access).await?)
+}
+
+pub(super) fn switch_error(access: &Access) -> impl Fn(Error) -> SwitchError {
+    |error| SwitchError(describe_error(access, &error))
 }
 
 impl Agent {
@@ -178,8 +177,7 @@ impl Agent {
 
     /// Records the order of the locks at the follower after each scan, and regularly, while the mirror copies.
     pub(super) async fn record_queues(&self, config: &AgentConfig) -> Infallible {
-        let sites = access_to_both_sites(config, config.other(&config.active))
-            .and_then(|pair| Ok(Sites::of(config, &pair)?));
+        let sites = self.both_sites(config).and_then(|pair| Ok(Sites::of(config, &pair)?));
         let (LeasePolicy::Recreate, Ok(sites)) = (config.leases, sites) else {
             return std::future::pending().await;
         };

@@ -4,11 +4,13 @@
 //! with the new file, and the engine continues from the checkpoint in the target. An invalid file does not end the
 //! agent: `/status` reports the problem, so that the file's author sees it.
 
+mod abort;
 mod acting;
+mod comparison;
 mod copying;
-mod drain;
 pub mod duty;
 pub mod engine_settings;
+pub mod environment;
 mod expiry;
 mod failover;
 pub mod file;

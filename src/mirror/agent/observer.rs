@@ -1,7 +1,9 @@
 //! The agent beside the active site of a pair. It writes nothing, and reports the mirror from both sites' records.
 
 use std::convert::Infallible;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::config::AgentConfig;
 use super::duty::{Records, Sight, Situation};

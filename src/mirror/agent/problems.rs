@@ -1,7 +1,9 @@
 //! Converts the errors of a switch's steps to problems for the status.
 
 use super::status::{Problem, ProblemReason};
+use crate::keyspace::InvalidKeyspace;
 use crate::switchover::permissions::FenceError;
+use crate::switchover::site::RequestError;
 use crate::switchover::steps::SwitchError;
 use crate::verify::VerifyError;
 
@@ -26,6 +28,18 @@ impl From<FenceError> for Problem {
 
 impl From<VerifyError> for Problem {
     fn from(error: VerifyError) -> Self {
+        refusal_problem(error.to_string())
+    }
+}
+
+impl From<RequestError> for Problem {
+    fn from(error: RequestError) -> Self {
+        refusal_problem(error.to_string())
+    }
+}
+
+impl From<InvalidKeyspace> for Problem {
+    fn from(error: InvalidKeyspace) -> Self {
         refusal_problem(error.to_string())
     }
 }

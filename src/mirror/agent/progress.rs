@@ -9,6 +9,36 @@ use super::status::{Switch, SwitchResult, SwitchStep};
 /// Steps kept in the status; older steps of a switch that is retried for long are dropped.
 const MAX_KEPT_STEPS: usize = 24;
 
+/// A step of a switchover, a failover, a return or a realignment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Verify,
+    Fence,
+    Drain,
+    Compare,
+    Promote,
+    Reverse,
+    /// Lists the changes that only a returned site has.
+    List,
+    Abort,
+}
+
+impl Step {
+    /// The name in the status.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Verify => "Verify",
+            Self::Fence => "Fence",
+            Self::Drain => "Drain",
+            Self::Compare => "Compare",
+            Self::Promote => "Promote",
+            Self::Reverse => SwitchStep::REVERSE,
+            Self::List => "List",
+            Self::Abort => "Abort",
+        }
+    }
+}
+
 impl Agent {
     /// Records the start of a switch, or its continuation.
     pub(super) fn begin(&self, from: &str, to: &str) {
@@ -29,7 +59,8 @@ impl Agent {
     }
 
     /// Ends the current step, and begins the next one.
-    pub(super) fn step(&self, name: &str) {
+    pub(super) fn step(&self, step: Step) {
+        let name = step.name();
         tracing::info!(step = name, "a step of the switch begins");
         let mut state = self.state();
         let Some(switch) = &mut state.known.switch else { return };

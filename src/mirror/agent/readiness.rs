@@ -1,12 +1,13 @@
 //! Keeps a mirror ready for a switch: checks regularly what would refuse one, and keeps the follower's revision ahead.
 
 use std::convert::Infallible;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_client::error::{EtcdError, classify};
+use tokio::time::Instant;
 
 use super::config::{ActiveSite, AgentConfig, Revisions};
-use super::engine_settings::{access_to_both_sites, site_access, strongest_access, writers};
+use super::engine_settings::{mirror_id, reverse_config, strongest_access, writers};
 use super::problems::refusal_problem;
 use super::run::Agent;
 use super::status::{Problem, ProblemReason, Readiness};
@@ -19,8 +20,8 @@ use crate::store::checkpoint::FIRST_TERM;
 use crate::switchover::fence::find_without_writer;
 use crate::switchover::leases::listing::{list_ids, read_lease_details};
 use crate::switchover::leases::warnings::{Renewals, warnings_about_leases};
-use crate::switchover::permissions;
-use crate::switchover::revisions::{self, LARGEST_GAP, MARGIN, may_compact, too_large};
+use crate::switchover::revisions::{LARGEST_GAP, MARGIN, may_compact, too_large};
+use crate::switchover::site::{BothSides, Logins};
 use crate::text::shown;
 
 /// How often readiness is checked. A check reads all users and roles, and etcd logs each request for its auth status.
@@ -84,20 +85,17 @@ impl Agent {
     async fn find_obstacle(&self, old: &AgentConfig) -> Result<(), Problem> {
         let from = &old.active;
         let to = old.other(&old.active);
+        let pair = self.both_sites(old)?;
         let back = async {
-            list_writable(old, to).await.map_err(|Problem { reason, message }| Problem {
+            list_writable(old, &pair.new, to).await.map_err(|Problem { reason, message }| Problem {
                 reason,
                 message: format!("a switch back would be refused: {message}"),
             })
         };
-        let (writable_at_active, back) = tokio::join!(list_writable(old, from), back);
+        let (writable_at_active, back) = tokio::join!(list_writable(old, &pair.old, from), back);
         let writable_at_active = writable_at_active?;
-        self.check_sites(old, to).await?;
-        let keyspace = access_to_both_sites(old, to)?
-            .back
-            .reversed()
-            .keyspace()
-            .map_err(|error| refusal_problem(error.to_string()))?;
+        self.check_sites(old, &pair).await?;
+        let keyspace = pair.forward_keyspace()?;
         let Some((role, span)) = find_without_writer(&writable_at_active, &back?, &keyspace) else {
             return Ok(());
         };
@@ -112,15 +110,16 @@ impl Agent {
     }
 
     /// The checks before a switchover begins, which find a misconfiguration without stopping writers.
-    pub(super) async fn may_switch(&self, old: &AgentConfig, to: &str) -> Result<(), Problem> {
-        list_writable(old, &old.active).await?;
-        self.check_sites(old, to).await
+    pub(super) async fn may_switch(&self, old: &AgentConfig, pair: &BothSides) -> Result<(), Problem> {
+        list_writable(old, &pair.old, &old.active).await?;
+        self.check_sites(old, pair).await
     }
 
     /// Checks both sites' alarms, and that the revision can rise.
-    async fn check_sites(&self, old: &AgentConfig, to: &str) -> Result<(), Problem> {
+    async fn check_sites(&self, old: &AgentConfig, pair: &BothSides) -> Result<(), Problem> {
         let from = &old.active;
-        let (active_alarm, follower_alarm) = tokio::join!(read_alarm(old, from), read_alarm(old, to));
+        let to = old.other(from);
+        let (active_alarm, follower_alarm) = tokio::join!(read_alarm(&pair.old), read_alarm(&pair.new));
         if let Some(alarm) = follower_alarm {
             return Err(refusal_problem(format!(
                 "{to} takes no writes, because it has {}",
@@ -141,7 +140,7 @@ impl Agent {
             if let Some(why) = too_large(to, head, head.saturating_add(self.gap(old).unwrap_or(0))) {
                 return Err(refusal_problem(why));
             }
-            may_compact(&strongest_access(old, to)).await.map_err(|error| Problem {
+            may_compact(pair.new.strongest()).await.map_err(|error| Problem {
                 reason: ProblemReason::SwitchRefused,
                 message: format!("revisions: Rising needs to compact {to}, which only root may do: {error}"),
             })?;
@@ -166,8 +165,7 @@ impl Agent {
             return std::future::pending().await;
         }
         let follower = config.other(&config.active);
-        let access = site_access(config, follower);
-        let mut connection = None;
+        let site = self.site(config, id, follower);
         let mut raised_to = 0;
         loop {
             tokio::time::sleep(GAP_CHECK_INTERVAL).await;
@@ -182,16 +180,8 @@ impl Agent {
             if waits_for_readers || !is_exact_follower || !(1..=LARGEST_GAP).contains(&(goal - head)) {
                 continue;
             }
-            let Some(client) =
-                (if connection.is_none() { reach(&access).await.ok() } else { connection.take() })
-            else {
-                continue;
-            };
-            match revisions::raise_revision(&client, id, head, goal).await {
-                Ok(head) => {
-                    raised_to = head;
-                    connection = Some(client);
-                }
+            match site.raise_revision(head, goal).await {
+                Ok(head) => raised_to = head,
                 Err(error) => tracing::debug!("the revision of {follower} was not raised: {error}"),
             }
         }
@@ -199,18 +189,19 @@ impl Agent {
 }
 
 /// The mirrored ranges that applications can write at a site; empty without a fence of roles. Fails if that fence would not hold.
-async fn list_writable(config: &AgentConfig, site: &str) -> Result<Vec<(String, Span)>, Problem> {
-    access_to_both_sites(config, config.other(&config.active))?;
-    let Some(writers) = writers(config, site)? else { return Ok(Vec::new()) };
-    Ok(permissions::list_writable(&writers).await?)
+async fn list_writable(
+    config: &AgentConfig,
+    site: &Logins,
+    name: &str,
+) -> Result<Vec<(String, Span)>, Problem> {
+    let Some(writers) = writers(config, name)? else { return Ok(Vec::new()) };
+    Ok(site.strongest().list_writable(&writers).await?)
 }
 
-/// Reads the site's alarm from a member's status, which has the alarms of all members. An alarm request would go through etcd's log.
-/// A site that does not answer, or refuses the credentials, is reported by the other checks.
-async fn read_alarm(config: &AgentConfig, site: &str) -> Option<Alarm> {
-    let client = reach(&strongest_access(config, site)).await.ok()?;
-    let status = with_deadline(read_status(&client)).await.ok()??;
-    let has = |name: &str| status.errors().iter().any(|error| error.contains(name));
+/// The site's alarm. A site that does not answer, or refuses the credentials, is reported by the other checks.
+async fn read_alarm(site: &Logins) -> Option<Alarm> {
+    let errors = site.strongest().alarms().await.ok()?;
+    let has = |name: &str| errors.iter().any(|error| error.contains(name));
     if has("CORRUPT") { Some(Alarm::Corrupt) } else { has("NOSPACE").then_some(Alarm::NoSpace) }
 }
 
@@ -218,12 +209,12 @@ async fn read_alarm(config: &AgentConfig, site: &str) -> Option<Alarm> {
 async fn lease_warnings(config: &AgentConfig) -> Vec<String> {
     let site = &config.active;
     let access = strongest_access(config, &config.active);
-    let Ok(pair) = access_to_both_sites(config, config.other(site)) else { return Vec::new() };
-    let (Ok(keyspace), Ok(client)) = (pair.back.reversed().keyspace(), reach(&access).await) else {
+    let (Ok(id), Ok(back)) = (mirror_id(config), reverse_config(config)) else { return Vec::new() };
+    let (Ok(keyspace), Ok(client)) = (back.reversed().keyspace(), reach(&access).await) else {
         return Vec::new();
     };
     let read = async {
-        let mut ids = list_ids(&client, &pair.id).await?;
+        let mut ids = list_ids(&client, &id).await?;
         // The same ones each time, so that the status does not change with every check.
         ids.sort_unstable();
         ids.truncate(MAX_CHECKED_LEASES);

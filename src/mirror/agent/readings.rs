@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::config::AgentConfig;
-use super::engine_settings::site_access;
 use super::run::Agent;
-use super::sites::{Reader, Reading};
+use super::sites::{Reading, read_site};
 use crate::config::MirrorId;
+use crate::switchover::site::Site;
 
 /// How often each site's records are read.
 const SITE_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,33 +21,32 @@ impl Agent {
         state.known.reading(&state.config, site).clone()
     }
 
-    async fn read_site(&self, config: &AgentConfig, site: &str, reader: &mut Reader<'_>) {
+    async fn update_reading(&self, config: &AgentConfig, name: &str, site: &dyn Site) {
         let attempt = self.state().attempt.clone();
-        let reading = reader.read(attempt.as_ref()).await;
-        self.state().record_reading(config, site, reading);
+        let reading = read_site(site, attempt.as_ref()).await;
+        self.state().record_reading(config, name, reading);
     }
 
     /// Reads both sites now, on new connections.
     pub(super) async fn read_sites(&self, config: &AgentConfig, id: &MirrorId) {
         let reads = config.sites.iter().map(async |site| {
-            let access = site_access(config, &site.name);
-            self.read_site(config, &site.name, &mut Reader::new(&access, id)).await;
+            self.update_reading(config, &site.name, self.site(config, id, &site.name).as_ref()).await;
         });
         join_all(reads).await;
     }
 
     /// Polls both sites until the future is dropped.
     pub(super) async fn watch_sites(&self, config: &AgentConfig, id: &MirrorId) -> Infallible {
-        let watch = async |site: &str| {
-            let access = site_access(config, site);
-            let mut reader = Reader::new(&access, id);
+        let watch = async |name: &str| {
+            let site = self.site(config, id, name);
             loop {
                 tokio::time::sleep(SITE_POLL_INTERVAL).await;
-                self.read_site(config, site, &mut reader).await;
+                self.update_reading(config, name, site.as_ref()).await;
             }
         };
         let [first, second] = &config.sites;
         tokio::select! {
+            biased;
             never = watch(&first.name) => never,
             never = watch(&second.name) => never,
         }

@@ -5,20 +5,18 @@ use std::time::Duration;
 
 use super::config::{AgentConfig, GivesUp, Revisions};
 use super::duty::{Duty, Records};
-use super::engine_settings::{access_to_both_sites, run_request, strongest_access, writers};
 use super::opening::admit_writers;
 use super::problems::refusal_problem;
+use super::progress::Step;
 use super::report::describe_approval;
-use super::reversal::{Unapproved, first_names, late_writes, make_old_site_follow};
+use super::reversal::{Unapproved, describe_late_writes, first_names};
 use super::run::{Agent, RunOutcome};
-use super::status::{Problem, ProblemReason, SwitchStep};
+use super::status::{Problem, ProblemReason};
 use super::withdraw::keep_writers_out;
 use crate::config::{LeasePolicy, MirrorId};
-use crate::keyspace::Side;
-use crate::switchover::leases::order;
 use crate::switchover::lost_writes::Lost;
 use crate::switchover::returned_site::{Baseline, has_keys, plan_for_approval};
-use crate::switchover::steps::{connect_to_site, switch_error};
+use crate::switchover::steps::{Reversal, reverse};
 use crate::switchover::{loss, revisions};
 
 /// How often an empty site is checked for whether it was restored.
@@ -38,12 +36,12 @@ impl Agent {
             return Box::pin(self.await_restore(config, &old)).await;
         }
         self.state().known.recorded = Some(site.clone());
-        self.await_approval(&old, site, Box::pin(self.realign_if_approved(&old, site, term)).await).await
+        self.await_approval(&old, Box::pin(self.realign_if_approved(&old, site, term)).await).await
     }
 
     /// Whether a site has neither records nor keys. A plan would then delete the only copy.
     async fn is_empty(&self, old: &AgentConfig, site: &str) -> bool {
-        let Ok(pair) = access_to_both_sites(old, site) else { return false };
+        let Ok(pair) = self.both_sites(old) else { return false };
         self.reading(site).sight.records().is_none() && !has_keys(&pair).await.unwrap_or(false)
     }
 
@@ -62,6 +60,7 @@ impl Agent {
             match self.observe(config).await {}
         };
         tokio::select! {
+            biased;
             () = restored => RunOutcome::Again,
             outcome = report_as_lost => outcome,
         }
@@ -74,7 +73,7 @@ impl Agent {
         site: &str,
         term: u64,
     ) -> Result<Option<Unapproved>, Problem> {
-        let pair = access_to_both_sites(old, site)?;
+        let pair = self.both_sites(old)?;
         let other = &old.active;
         let own = self.reading(site);
         let other_reading = self.reading(other);
@@ -100,37 +99,33 @@ impl Agent {
                 break lost;
             }
             self.begin_anew(other, site);
-            self.step("Fence");
-            keep_writers_out(old, &pair.id, other).await?;
+            self.step(Step::Fence);
+            keep_writers_out(old, &pair.old, other).await?;
             is_fenced = true;
         };
-        self.step("Promote");
+        self.step(Step::Promote);
         // The queues and the revision come before the record: while an opening waits for them, the other site would be published.
-        let access = strongest_access(old, site);
-        let connection = connect_to_site(&access).await?;
         if old.leases == LeasePolicy::Recreate && own_records.is_some_and(|own| !own.is_active()) {
-            let ordered = order::restore_order(&connection, &pair.id, &pair.keyspace()?, Side::Source).await;
-            ordered.map_err(switch_error(&access))?;
+            pair.new.strongest().order_queues(&pair.keyspace()?).await?;
         }
         if rises {
-            let raised = revisions::raise_and_compact(&connection, &pair.id, own.revision, above).await;
-            raised.map_err(switch_error(&access))?;
+            revisions::raise_and_compact(pair.new.strongest(), own.revision, above).await?;
         }
         // The other agent may have lifted the fence meanwhile, if its file still names its own site.
-        keep_writers_out(old, &pair.id, other).await?;
-        let request = run_request(old, false)?;
-        let writers = writers(old, other)?;
-        if late_writes(&pair, &request, writers.as_ref(), lost.revision, other).await.is_some() {
+        keep_writers_out(old, &pair.old, other).await?;
+        if describe_late_writes(old, &pair, lost.revision).await.is_some() {
             return Err(refusal_problem(format!(
                 "Clients may have written to {other} since the plan was made, so it is not carried out. Stop them, and \
                  approve the next plan."
             )));
         }
-        loss::realign_site(&pair.new, &pair.id, own_records.map(|own| &own.keys.site), term).await?;
-        self.step(SwitchStep::REVERSE);
+        loss::realign_site(pair.new.own(), own_records.map(|own| &own.keys.site), term).await?;
+        self.step(Step::Reverse);
         // The result does not matter here: the records say what is left to do.
-        drop(admit_writers(old, &pair, site).await);
-        make_old_site_follow(old, &pair, other_records.map(Records::term), term, Some(lost.revision)).await?;
+        drop(admit_writers(old, &pair).await);
+        let from = other_records.map(Records::term);
+        reverse(&pair, Reversal { from, term, to: site, is_approved: true, equal_through: lost.revision })
+            .await?;
         self.finish(Some(describe_loss(&lost, site)));
         Ok(None)
     }

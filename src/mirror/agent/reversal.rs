@@ -3,30 +3,25 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::comparison::read_source_changes;
 use super::config::AgentConfig;
-use super::drain::read_source_changes;
 use super::duty::Records;
-use super::engine_settings::{self, access_to_both_sites, strongest_access, writers};
-use super::handover;
+use super::engine_settings::writers;
 use super::next_action::unfinished_switchover_problem;
-use super::opening::{admit_writers, let_expire, raise_revision};
+use super::opening::{admit_writers, complete_promotion, let_expire};
+use super::progress::Step;
 use super::report::describe_approval;
 use super::run::{Agent, RECORDS_RECHECK_PAUSE, RunOutcome, SWITCHOVER_RETRY_PAUSE};
-use super::status::{Problem, ProblemReason, Switch, SwitchStep, WaitingPlan};
+use super::status::{Problem, ProblemReason, Switch, WaitingPlan};
 use super::withdraw::keep_writers_out;
 use crate::config::LeasePolicy;
 use crate::engine::assembler::WatchEvent;
 use crate::engine::resync::Counts;
-use crate::run::RunRequest;
-use crate::store::checkpoint::Scan;
-use crate::switchover::leases::sessions;
 use crate::switchover::loss;
 use crate::switchover::lost_writes::Lost;
-use crate::switchover::permissions::Writers;
-use crate::switchover::returned_site::{Baseline, is_at, plan_for_approval};
-use crate::switchover::steps::{
-    BothSides, Reversal, SwitchError, confirm_promotion, connect_to_site, put_since, reverse,
-};
+use crate::switchover::returned_site::{Baseline, plan_for_approval};
+use crate::switchover::site::BothSides;
+use crate::switchover::steps::{Reversal, SwitchError, confirm_promotion, find_put_since, reverse};
 use crate::text::shown;
 
 /// Keys that a message names at most.
@@ -50,10 +45,10 @@ enum Ending {
 
 impl Agent {
     /// Finishes a switch whose new site is active already.
-    pub(super) async fn end_switch(&self, old: &AgentConfig, to: &str, term: u64) -> RunOutcome {
-        match self.end_steps(old, to, term).await {
+    pub(super) async fn end_switch(&self, old: &AgentConfig, term: u64) -> RunOutcome {
+        match Box::pin(self.end_steps(old, term)).await {
             Ok(Ending::Reversed) => self.finish(None),
-            Ok(Ending::NeedsApproval) => return self.bring_back(old, to, term).await,
+            Ok(Ending::NeedsApproval) => return self.bring_back(old, term).await,
             Err(problem) => {
                 tracing::error!(reason = %problem.reason, "{}", problem.message);
                 self.state().known.problem = Some(problem);
@@ -65,47 +60,46 @@ impl Agent {
 
     /// Runs the steps after a promotion. If writers are still kept out of the new site, that is reported first, because it stops
     /// applications.
-    async fn end_steps(&self, old: &AgentConfig, to: &str, term: u64) -> Result<Ending, Problem> {
+    async fn end_steps(&self, old: &AgentConfig, term: u64) -> Result<Ending, Problem> {
+        let to = old.other(&old.active);
         let waits = |problem: Problem| unfinished_switchover_problem(to, &old.active, &problem.message);
-        let pair = access_to_both_sites(old, to).map_err(waits)?;
+        let pair = self.both_sites(old).map_err(waits)?;
         self.begin(&old.active, to);
         if !self.state().known.switch.as_ref().is_some_and(Switch::is_promoted) {
-            self.step(SwitchStep::REVERSE);
+            self.step(Step::Reverse);
         }
-        raise_revision(old, &pair, to).await?;
-        let kept_out = admit_writers(old, &pair, to).await;
+        complete_promotion(old, &pair).await?;
+        let admitted = admit_writers(old, &pair).await;
         self.outlive_sessions_once(old, &pair, term).await;
         if old.site.is_some() {
-            loss::retire_site(&pair.old, &pair.id, term).await.map_err(|error| waits(error.into()))?;
-            keep_writers_out(old, &pair.id, &old.active).await.map_err(waits)?;
-            let request = engine_settings::run_request(old, false)?;
-            let writers = writers(old, &old.active)?;
+            retire_old_site(old, &pair, term).await.map_err(waits)?;
             let copied = self.reading(to).checkpoint.map_or(0, |stored| stored.position.whole());
-            if late_writes(&pair, &request, writers.as_ref(), copied, &old.active).await.is_some() {
+            if describe_late_writes(old, &pair, copied).await.is_some() {
                 return Ok(Ending::NeedsApproval);
             }
         }
-        let Err(error) = make_old_site_follow(old, &pair, term.checked_sub(1), term, None).await else {
+        let Err(error) = reverse_after_switchover(old, &pair, term).await else {
             return Ok(Ending::Reversed);
         };
         let unfinished = waits(error.into());
-        Err(kept_out.map_or(unfinished.clone(), |Problem { reason, message }| Problem {
-            reason,
-            message: format!("{message} {}", unfinished.message),
-        }))
+        Err(match admitted {
+            Ok(()) => unfinished,
+            Err(Problem { reason, message }) => {
+                Problem { reason, message: format!("{message} {}", unfinished.message) }
+            }
+        })
     }
 
     /// Lists the changes that only a returned site has, after the other site was promoted without it, and lets it
     /// follow once a user has approved that. Nothing is merged.
-    pub(super) async fn bring_back(&self, old: &AgentConfig, to: &str, term: u64) -> RunOutcome {
-        self.await_approval(old, to, Box::pin(self.rejoin_if_approved(old, to, term)).await).await
+    pub(super) async fn bring_back(&self, old: &AgentConfig, term: u64) -> RunOutcome {
+        self.await_approval(old, Box::pin(self.rejoin_if_approved(old, term)).await).await
     }
 
     /// Reports the plan or the failure, and waits until the plan must be made again.
     pub(super) async fn await_approval(
         &self,
         old: &AgentConfig,
-        to: &str,
         planned: Result<Option<Unapproved>, Problem>,
     ) -> RunOutcome {
         let (problem, again, listed) = match planned {
@@ -122,10 +116,10 @@ impl Agent {
         loop {
             drop(tokio::time::timeout(again, self.stand_still()).await);
             // A new list reads all keys, and only a write to the returned site adds to the loss.
-            let (Some(revision), Ok(pair)) = (listed, access_to_both_sites(old, to)) else {
+            let (Some(revision), Ok(pair)) = (listed, self.both_sites(old)) else {
                 return RunOutcome::Again;
             };
-            if !is_at(&pair, revision).await {
+            if pair.old.own().read_revision().await != Ok(revision) {
                 return RunOutcome::Again;
             }
         }
@@ -141,28 +135,20 @@ impl Agent {
     }
 
     /// Fences a returned site, and makes it follow if the plan is approved. Otherwise returns the plan.
-    async fn rejoin_if_approved(
-        &self,
-        old: &AgentConfig,
-        to: &str,
-        term: u64,
-    ) -> Result<Option<Unapproved>, Problem> {
-        let pair = access_to_both_sites(old, to)?;
-        let request = engine_settings::run_request(old, false)?;
-        let listed = self.reading(&old.active).sight.records().map(Records::term);
+    async fn rejoin_if_approved(&self, old: &AgentConfig, term: u64) -> Result<Option<Unapproved>, Problem> {
+        let to = old.other(&old.active);
+        let pair = self.both_sites(old)?;
+        let listed_term = self.reading(&old.active).sight.records().map(Records::term);
         self.begin_anew(&old.active, to);
-        self.step("Fence");
-        let writers = writers(old, &old.active)?;
-        if writers.is_some() {
-            loss::retire_site(&pair.old, &pair.id, term).await?;
-            keep_writers_out(old, &pair.id, &old.active).await?;
+        self.step(Step::Fence);
+        if writers(old, &old.active)?.is_some() {
+            retire_old_site(old, &pair, term).await?;
         }
-        raise_revision(old, &pair, to).await?;
-        if let Some(problem) = admit_writers(old, &pair, to).await {
-            return Err(problem);
-        }
-        let_expire(&pair, to).await;
-        self.step("List");
+        complete_promotion(old, &pair).await?;
+        admit_writers(old, &pair).await?;
+        let_expire(old, &pair).await;
+
+        self.step(Step::List);
         let (found, counts) = plan_for_approval(&pair, &old.active, term, Baseline::Checkpoint).await?;
         if !self.check_approval(old, &found, counts) {
             return Ok(Some(Unapproved {
@@ -170,33 +156,35 @@ impl Agent {
                 revision: found.revision,
             }));
         }
-        self.step(SwitchStep::REVERSE);
-        let late = late_writes(&pair, &request, writers.as_ref(), found.revision, &old.active).await;
-        make_old_site_follow(old, &pair, listed, term, Some(found.revision)).await?;
+
+        self.step(Step::Reverse);
+        let late = describe_late_writes(old, &pair, found.revision).await;
+        reverse(
+            &pair,
+            Reversal { from: listed_term, term, to, is_approved: true, equal_through: found.revision },
+        )
+        .await?;
         let description = describe_lost(&found, to);
         self.finish(Some(late.map_or(description.clone(), |late| format!("{description}. {late}"))));
         Ok(None)
     }
 }
 
-/// Makes the old site, which is in the term `from`, the follower in `term`, and notes which of its leases are to be revoked.
-/// `approved_at` is the old site's revision in an approved list of its changes.
-pub(super) async fn make_old_site_follow(
+/// Fences the old site, so that its own agent cannot open it again.
+async fn retire_old_site(old: &AgentConfig, pair: &BothSides, term: u64) -> Result<(), Problem> {
+    loss::retire_site(pair.old.own(), term).await?;
+    keep_writers_out(old, &pair.old, &old.active).await
+}
+
+/// Makes the old site follow the one that a switchover has promoted in `term`.
+pub(super) async fn reverse_after_switchover(
     old: &AgentConfig,
     pair: &BothSides,
-    from: Option<u64>,
     term: u64,
-    approved_at: Option<i64>,
 ) -> Result<(), SwitchError> {
-    let equal_through = match approved_at {
-        Some(revision) => revision,
-        None => confirm_promotion(&strongest_access(old, old.other(&old.active)), &pair.id).await?,
-    };
-    let begins = Scan { approved: approved_at.is_some(), ..Scan::new(0) };
-    let access = strongest_access(old, &old.active);
-    let listed = sessions::list_sessions(&connect_to_site(&access).await?, &pair.id, &pair.keyspace()?).await;
-    let sessions = handover::unless_unlistable(listed, &access)?.unwrap_or_default();
-    reverse(pair, Reversal { from, term, to: old.other(&old.active), begins, equal_through, sessions }).await
+    let equal_through = pair.new.as_either(async |new| confirm_promotion(new).await).await?;
+    let to = old.other(&old.active);
+    reverse(pair, Reversal { from: term.checked_sub(1), term, to, is_approved: false, equal_through }).await
 }
 
 /// What a user must know before a returned site may follow.
@@ -230,24 +218,27 @@ fn describe_lost(lost: &Lost, to: &str) -> String {
     )
 }
 
-/// Summary of writes to the old site after the last copy.
-pub(super) async fn late_writes(
-    pair: &BothSides,
-    request: &RunRequest,
-    writers: Option<&Writers>,
-    since: i64,
-    old: &str,
-) -> Option<String> {
-    let skips = request.settings.config.leases == LeasePolicy::Skip;
+/// The mirrored keys that were put at the old site after `since`; only the first one if its history cannot be read up to a mark.
+async fn find_late_writes(pair: &BothSides, since: i64) -> Result<BTreeSet<Vec<u8>>, SwitchError> {
+    let skips = pair.back.leases == LeasePolicy::Skip;
     let put = |event: WatchEvent| {
         let is_copied = event.change.value.is_some() && !(skips && event.change.lease != 0);
         is_copied.then_some(event.change.key)
     };
-    let keys = match read_source_changes(request, writers, since).await {
-        Some(changes) => Ok(changes.events.into_iter().filter_map(put).collect::<BTreeSet<_>>()),
-        None => put_since(pair, &request.settings.config, since).await.map(|key| key.into_iter().collect()),
-    };
-    match keys {
+    Ok(match read_source_changes(pair, &pair.forward_keyspace()?, since).await {
+        Some(changes) => changes.events.into_iter().filter_map(put).collect(),
+        None => find_put_since(pair, since).await?.into_iter().collect(),
+    })
+}
+
+/// Summary of writes to the old site after the last copy; `None` if there are none.
+pub(super) async fn describe_late_writes(
+    config: &AgentConfig,
+    pair: &BothSides,
+    since: i64,
+) -> Option<String> {
+    let old = &config.active;
+    match find_late_writes(pair, since).await {
         Ok(keys) if keys.is_empty() => None,
         Ok(keys) => {
             let named: Vec<String> = keys.iter().take(MAX_NAMED_KEYS).map(|key| shown(key)).collect();

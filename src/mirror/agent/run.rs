@@ -3,13 +3,15 @@
 use std::convert::Infallible;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 use jiff::Timestamp;
+use tokio::time::Instant;
 
 use super::config::{AgentConfig, RunState};
 use super::duty::{Duty, Sight};
+use super::environment::{Environment, Etcds};
 use super::file::read;
 use super::next_action::{Agreement, SiteKeys};
 use super::report::AgentFacts;
@@ -37,7 +39,19 @@ pub(super) const COMPARISON_RETRY_PAUSE: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct Agent {
     pub(super) shared_report: SharedReport,
+    pub(super) environment: Arc<dyn Environment>,
     state: Arc<Mutex<State>>,
+}
+
+/// Returns the present content of an agent's file, or why it cannot be used.
+pub type ReadFile<'a> = &'a dyn Fn() -> Result<AgentConfig, String>;
+
+/// Which of an agent's tasks run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Tasks {
+    All,
+    /// Only the duties and the readings of both sites.
+    Duties,
 }
 
 /// An agent's memory.
@@ -51,8 +65,8 @@ pub(super) struct State {
     agreement: Agreement,
     /// This agent's last attempt to switch.
     pub(super) attempt: Option<Attempt>,
-    /// A switch that may keep writers out: the configuration of its old direction, and its new site.
-    pub(super) open_switch: Option<(Box<AgentConfig>, String)>,
+    /// A switch that may keep writers out: the configuration of its old direction.
+    pub(super) open_switch: Option<Box<AgentConfig>>,
     /// The latest term, and when this agent first saw it.
     pub(super) term_seen: Option<(u64, Instant)>,
     /// The term in which this agent has renewed the leases while it finished a switch.
@@ -92,6 +106,15 @@ impl State {
 impl Agent {
     /// An agent that has not started yet.
     pub fn new(config: AgentConfig, shared_report: SharedReport) -> Self {
+        Self::in_environment(config, shared_report, Arc::new(Etcds))
+    }
+
+    /// An agent that gets its sites and its engine from `environment`.
+    pub fn in_environment(
+        config: AgentConfig,
+        shared_report: SharedReport,
+        environment: Arc<dyn Environment>,
+    ) -> Self {
         let known = AgentFacts {
             started_at: Some(Timestamp::now()),
             done: config.done.clone(),
@@ -108,7 +131,7 @@ impl Agent {
             term_seen: None,
             renewed_in: None,
         };
-        Self { shared_report, state: Arc::new(Mutex::new(state)) }
+        Self { shared_report, environment, state: Arc::new(Mutex::new(state)) }
     }
 
     /// The content of `/status`.
@@ -123,7 +146,7 @@ impl Agent {
             let State { config, known, .. } = &mut *state;
             known.done.resync.clone_from(&config.requests.resync);
         }
-        report::status(&state.config, &report, &state.known, Instant::now())
+        report::status(&state.config, &report, &state.known, Instant::now().into_std())
     }
 
     /// The report for monitoring: the engine's report, the problem that keeps this agent from running an engine, and writers that
@@ -152,37 +175,47 @@ impl Agent {
 
     /// Mirrors as the file says, until `shutdown` resolves or another agent takes over.
     pub async fn run(&self, file: &Path, shutdown: impl Future<Output = ()>) -> Ended {
+        let read_file = || read(file).map_err(|error| error.to_string());
         tokio::select! {
-            ended = self.follow_file_boxed(file) => ended,
+            ended = self.follow_file_boxed(&read_file, Tasks::All) => ended,
             () = shutdown => Ended::ShutDown,
         }
     }
 
-    /// Boxed, because an `async fn` is compiled again in each crate that polls it.
-    fn follow_file_boxed<'a>(&'a self, file: &'a Path) -> LocalBoxFuture<'a, Ended> {
-        Box::pin(self.follow_file(file))
+    /// Carries out the agent's duties until another agent takes over. Unlike [`run`](Self::run), it checks no readiness, counts
+    /// no keys and ends no former leases, which need clients of etcd.
+    pub fn run_duties<'a>(&'a self, read_file: ReadFile<'a>) -> LocalBoxFuture<'a, Ended> {
+        self.follow_file_boxed(read_file, Tasks::Duties)
     }
 
-    async fn follow_file(&self, file: &Path) -> Ended {
+    /// Boxed, because an `async fn` is compiled again in each crate that polls it.
+    fn follow_file_boxed<'a>(&'a self, read_file: ReadFile<'a>, tasks: Tasks) -> LocalBoxFuture<'a, Ended> {
+        Box::pin(self.follow_file(read_file, tasks))
+    }
+
+    /// Here and below, `select!` is biased, so that a simulated history can be repeated. The branch that runs the engine comes
+    /// last: under load it uses up the task's budget, and would starve the branches after it.
+    async fn follow_file(&self, read_file: ReadFile<'_>, tasks: Tasks) -> Ended {
         loop {
             let config = self.state().config.clone();
             tokio::select! {
-                ended = self.follow(&config) => return ended,
-                next = self.wait_for_changed_file(file, &config) => {
+                biased;
+                next = self.wait_for_changed_file(read_file, &config) => {
                     tracing::info!(fingerprint = next.fingerprint, "the file has changed; the agent continues with the \
                         new one");
                     self.switch_to_file(next);
                 }
+                ended = self.follow(&config, tasks) => return ended,
             }
         }
     }
 
     /// Waits until the file has new, valid content.
-    async fn wait_for_changed_file(&self, file: &Path, config: &AgentConfig) -> AgentConfig {
+    async fn wait_for_changed_file(&self, read_file: ReadFile<'_>, config: &AgentConfig) -> AgentConfig {
         let mut clock = tokio::time::interval(FILE_POLL_INTERVAL);
         loop {
             clock.tick().await;
-            let next = read(file).map_err(|error| error.to_string());
+            let next = read_file();
             let previous_error =
                 std::mem::replace(&mut self.state().known.file_error, next.as_ref().err().cloned());
             match next {
@@ -248,6 +281,7 @@ impl Agent {
             }
         };
         tokio::select! {
+            biased;
             () = cancelled => {}
             never = self.stand_still() => match never {},
         }
@@ -294,7 +328,7 @@ impl Agent {
     }
 
     /// Runs with one version of the file. Does not return while copying is impossible or paused.
-    async fn follow(&self, config: &AgentConfig) -> Ended {
+    async fn follow(&self, config: &AgentConfig, tasks: Tasks) -> Ended {
         let request = engine_settings::run_request(config, false);
         let id = match request
             .and_then(|request| engine_settings::check_pair(config).map(|()| request.settings.id))
@@ -314,6 +348,7 @@ impl Agent {
                     }
                 };
                 tokio::select! {
+                    biased;
                     never = self.stand_still_and_cancel_switchover() => match never {},
                     never = watch => match never {},
                 }
@@ -323,8 +358,9 @@ impl Agent {
         if config.state == RunState::Paused && config.site.is_none() {
             tracing::info!("paused: nothing is copied");
             tokio::select! {
+                biased;
                 never = self.stand_still_and_cancel_switchover() => match never {},
-                never = Box::pin(self.end_former_leases(config)) => match never {},
+                never = Box::pin(self.end_former_leases(config)), if tasks == Tasks::All => match never {},
             }
         }
         if config.fence.is_none()
@@ -349,11 +385,12 @@ impl Agent {
             }
         };
         tokio::select! {
-            ended = work => ended,
+            biased;
             never = self.watch_sites(config, &id) => match never {},
-            never = Box::pin(self.check_readiness(config)) => match never {},
-            never = Box::pin(self.end_former_leases(config)) => match never {},
-            never = Box::pin(self.keep_counts_current(config)) => match never {},
+            never = Box::pin(self.check_readiness(config)), if tasks == Tasks::All => match never {},
+            never = Box::pin(self.end_former_leases(config)), if tasks == Tasks::All => match never {},
+            never = Box::pin(self.keep_counts_current(config)), if tasks == Tasks::All => match never {},
+            ended = work => ended,
         }
     }
 
@@ -375,6 +412,7 @@ impl Agent {
         }
         let while_observing = async |step: LocalBoxFuture<'_, RunOutcome>| {
             tokio::select! {
+                biased;
                 outcome = step => outcome,
                 never = self.observe(config) => match never {},
             }
@@ -401,7 +439,7 @@ impl Agent {
                 Duty::Observe => while_observing(Box::pin(idle_without_problem())).await,
                 Duty::Withdraw { site, .. } => {
                     let step = async {
-                        match keep_writers_out(config, id, site).await {
+                        match keep_writers_out(config, &self.logins(config, id, site), site).await {
                             Ok(()) => idle_without_problem().await,
                             failed => self.pause_if_failed(failed).await,
                         }
@@ -417,8 +455,9 @@ impl Agent {
             }
         };
         tokio::select! {
-            outcome = work => outcome,
+            biased;
             () = self.wait_for_new_duty(config, &duty) => RunOutcome::Again,
+            outcome = work => outcome,
         }
     }
 }

@@ -1,30 +1,22 @@
 //! Reads the mirror's own keys at a site. Each site is read separately, so that a lost one hides nothing about the other.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use etcd_client::{Client, GetOptions};
 use quorate_etcd::ClusterId;
+use tokio::time::Instant;
 
 use super::duty::{Records, Sight};
 use super::next_action::SiteKeys;
-use crate::client::connect::{Access, reach};
 use crate::client::error::{ErrorKind, RequestError};
-use crate::client::keys::{Keys, read_with};
-use crate::config::MirrorId;
 use crate::run::Trouble;
 use crate::store::checkpoint::{Checkpoint, Opening, Position, Refusals, SiteRecord};
 use crate::switchover::loss::Unsent;
+use crate::switchover::site::{Keys, Site};
 use crate::switchover::steps::Attempt;
 
-/// Deadline for connecting to a site and reading its records.
-const DEADLINE: Duration = Duration::from_secs(8);
-/// Deadline for a read on the existing connection. After it, all endpoints are tried.
-const EXISTING_CONNECTION_DEADLINE: Duration = Duration::from_secs(3);
 /// How long a site must be silent, or answer as an empty etcd, to count as lost: longer than an election of its leader.
 pub(super) const LOST_AFTER_SILENCE: Duration = Duration::from_secs(4);
-/// The key `fence` is read without its value: only its existence matters here, and the value can be large.
-const FENCE: &str = "fence";
-const KEYS: [&str; 7] = ["site", FENCE, "switch", "unsent", "opening", "refused", "checkpoint"];
+const KEYS: [&str; 7] = ["site", "fence", "switch", "unsent", "opening", "refused", "checkpoint"];
 
 /// The last reading of a site. The cluster, revision and checkpoint stay while it does not answer.
 #[derive(Clone, Debug, Default)]
@@ -82,58 +74,26 @@ impl Reading {
     }
 }
 
-/// Reads one site, and keeps its connection.
-pub(super) struct Reader<'a> {
-    access: &'a Access,
-    id: &'a MirrorId,
-    client: Option<Client>,
-}
-
-impl<'a> Reader<'a> {
-    pub(super) fn new(access: &'a Access, id: &'a MirrorId) -> Self {
-        Self { access, id, client: None }
+/// Reads a site once. `attempt` is this agent's last attempt at a switchover.
+pub(super) async fn read_site(site: &dyn Site, attempt: Option<&Attempt>) -> Reading {
+    let at = Instant::now();
+    let keys = site.poll(KEYS.iter().map(|name| site.id().key(name)).collect()).await;
+    let failed = |sight, error| Reading {
+        sight,
+        trouble: Some(Trouble::new(error, at.into_std())),
+        ..Reading::default()
+    };
+    let reading = match keys.map(|keys| parse_reading(&keys, attempt)) {
+        Ok(Ok(reading)) => reading,
+        Ok(Err(damage)) => failed(Sight::Unreadable, RequestError::new(ErrorKind::Other, damage)),
+        Err(error) if error.is_rejected_by_auth() => failed(Sight::Unreadable, error),
+        Err(error) => failed(Sight::Silent, error),
+    };
+    // An endpoint without records may be a stray one, so the next reading asks all again.
+    if reading.sight.records().is_none() {
+        site.disconnect();
     }
-
-    /// Reads the site once. `attempt` is this agent's last attempt at a switchover.
-    pub(super) async fn read(&mut self, attempt: Option<&Attempt>) -> Reading {
-        let at = Instant::now();
-        let keys = tokio::time::timeout(DEADLINE, Box::pin(self.keys())).await.unwrap_or_else(|_| {
-            let message = format!("no answer within {}s", DEADLINE.as_secs());
-            Err(RequestError::new(ErrorKind::Timeout, message).at(&self.access.endpoints.join(",")))
-        });
-        let failed =
-            |sight, error| Reading { sight, trouble: Some(Trouble::new(error, at)), ..Reading::default() };
-        let reading = match keys.map(|keys| parse_reading(&keys, attempt)) {
-            Ok(Ok(reading)) => reading,
-            Ok(Err(damage)) => failed(Sight::Unreadable, RequestError::new(ErrorKind::Other, damage)),
-            Err(error) if error.is_rejected_by_auth() => failed(Sight::Unreadable, error),
-            Err(error) => failed(Sight::Silent, error),
-        };
-        // An endpoint without records may be a stray one, so the next reading asks all again.
-        if reading.sight.records().is_none() {
-            self.client = None;
-        }
-        Reading { at: Some(at), ..reading }
-    }
-
-    async fn keys(&mut self) -> Result<Keys, RequestError> {
-        let wanted = KEYS.map(|name| {
-            (
-                self.id.key(name),
-                if name == FENCE { GetOptions::new().with_keys_only() } else { GetOptions::new() },
-            )
-        });
-        if let Some(client) = &self.client
-            && let Ok(Ok(keys)) =
-                tokio::time::timeout(EXISTING_CONNECTION_DEADLINE, read_with(&client.kv_client(), &wanted))
-                    .await
-        {
-            return Ok(keys);
-        }
-        let client = self.client.insert(reach(self.access).await?);
-        let keys = read_with(&client.kv_client(), &wanted).await;
-        keys.map_err(|error| RequestError::etcd(&error).at(&self.access.endpoints.join(",")))
-    }
+    Reading { at: Some(at), ..reading }
 }
 
 fn parse_reading(keys: &Keys, attempt: Option<&Attempt>) -> Result<Reading, String> {
@@ -176,9 +136,9 @@ fn parse_reading(keys: &Keys, attempt: Option<&Attempt>) -> Result<Reading, Stri
     })
 }
 
-/// Reads the records of one site on a new connection; `None` if it is silent, unreadable or empty.
-pub(super) async fn read_records(access: &Access, id: &MirrorId) -> Option<Records> {
-    Reader::new(access, id).read(None).await.sight.records().cloned()
+/// Reads the records of one site; `None` if it is silent, unreadable or empty.
+pub(super) async fn read_records(site: &dyn Site) -> Option<Records> {
+    read_site(site, None).await.sight.records().cloned()
 }
 
 #[cfg(test)]

@@ -6,16 +6,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use etcd_client::{Client, Error, ResponseHeader, WatchOptions};
-use quorate_client::error::{EtcdError, classify};
+use futures::TryStreamExt;
+use quorate_client::error::EtcdError;
 
-use super::connect::{Access, describe_error, reach};
-use super::target::with_deadline;
-use super::watch::response_of;
-use super::wire::WATCH_BYTES;
+use super::error::{ErrorKind, RequestError};
 use crate::config::MirrorId;
 use crate::engine::assembler::WatchEvent;
 use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
+use crate::switchover::site::Site;
 use crate::text::shown;
 
 /// How long the changes may take to arrive.
@@ -64,26 +62,19 @@ pub struct Wanted<'a> {
 
 /// The wanted changes. `None` if they are not known: the history is gone, they are too large or too slow to read,
 /// or the user may not watch all keys between the mirror's own and the mapped ones.
-pub async fn changes(access: &Access, id: &MirrorId, wanted: Wanted<'_>) -> Result<Option<Changes>, String> {
-    let client = reach(access).await.map_err(|error| error.to_string())?;
-    match tokio::time::timeout(DEADLINE, read_all_changes(&client, id, wanted)).await {
+pub async fn read_changes(site: &dyn Site, wanted: Wanted<'_>) -> Result<Option<Changes>, RequestError> {
+    match tokio::time::timeout(DEADLINE, Box::pin(read_all_changes(site, wanted))).await {
         Err(_) => Ok(None),
-        Ok(Err(error)) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(None),
-        Ok(changes) => changes.map_err(|error| describe_error(access, &error)),
+        Ok(Err(error)) if error.is(EtcdError::PermissionDenied) || error.is(EtcdError::Compacted) => Ok(None),
+        Ok(changes) => changes,
     }
 }
 
-async fn read_all_changes(
-    client: &Client,
-    id: &MirrorId,
-    wanted: Wanted<'_>,
-) -> Result<Option<Changes>, Error> {
-    let end_key = id.key(if wanted.before.is_some() { "owner" } else { "mark" });
-    let end_revision = if let Some(revision) = wanted.before {
-        revision
-    } else {
-        let written = with_deadline(client.kv_client().put(end_key.clone(), "", None)).await?;
-        written.header().map_or(0, ResponseHeader::revision)
+async fn read_all_changes(site: &dyn Site, wanted: Wanted<'_>) -> Result<Option<Changes>, RequestError> {
+    let id = site.id();
+    let (end_key, end_revision) = match wanted.before {
+        Some(revision) => (id.key("owner"), revision),
+        None => (id.key("mark"), site.write(vec![site.put_op("mark", "")]).await?),
     };
     let mut collector = Collector::new(id, wanted);
     let mut span = extend_span(wanted.keyspace.hull(wanted.side), &end_key);
@@ -91,18 +82,14 @@ async fn read_all_changes(
         span = extend_span(span, &collector.checkpoint);
     }
     // Begins one revision early, like the watch of the source: see `machine/source.rs`.
-    let options = WatchOptions::new()
-        .with_range(span.range_end())
-        .with_start_revision(wanted.since.max(1))
-        .with_fragment();
-    let mut watches = client.watch_client().max_decoding_message_size(WATCH_BYTES);
-    let mut stream = watches.watch(span.start, Some(options)).await?;
-    while let Some(message) = stream.message().await? {
-        let response = response_of(message);
+    let mut answers = site.watch(vec![span], wanted.since.max(1)).await?;
+    while let Some(response) = answers.try_next().await? {
         if let Some(canceled) = response.canceled {
-            let denied =
-                canceled.compacted == 0 && EtcdError::of(&canceled.reason) != Some(EtcdError::Compacted);
-            return if denied { Err(Error::WatchError(canceled.reason)) } else { Ok(None) };
+            return if canceled.compacted > 0 {
+                Ok(None)
+            } else {
+                Err(RequestError::of_message(canceled.reason))
+            };
         }
         for event in response.events {
             if event.revision >= end_revision {
@@ -114,7 +101,7 @@ async fn read_all_changes(
             return Ok(None);
         }
     }
-    Err(Error::WatchError("the watch has ended".to_owned()))
+    Err(RequestError::new(ErrorKind::Other, "the watch has ended"))
 }
 
 /// Keeps the wanted events of a watch.

@@ -34,6 +34,7 @@ impl Denial {
             | EtcdError::TooManyLearners
             | EtcdError::Leadership
             | EtcdError::AuthNotEnabled
+            | EtcdError::StaleToken
             | EtcdError::UserNotFound
             | EtcdError::RoleNotFound
             | EtcdError::Compacted

@@ -38,7 +38,11 @@ impl RequestError {
     }
 
     pub(crate) fn etcd(error: &Error) -> Self {
-        let message = error_message(error);
+        Self::of_message(error_message(error))
+    }
+
+    /// The error that etcd reports with this message.
+    pub fn of_message(message: String) -> Self {
         Self::new(ErrorKind::of(&message), message)
     }
 

@@ -14,11 +14,11 @@ use crate::engine::transaction::OwnKey;
 const MAX_ATTEMPTS: usize = 3;
 
 /// Keys at one revision.
-pub(crate) struct Keys {
-    pub(crate) cluster: u64,
-    pub(crate) revision: i64,
+pub struct Keys {
+    pub cluster: u64,
+    pub revision: i64,
     /// The values, in the order of the requested keys.
-    pub(crate) values: Vec<Option<OwnKey>>,
+    pub values: Vec<Option<OwnKey>>,
 }
 
 /// Reads keys linearizably, all at the same revision.

@@ -253,7 +253,7 @@ fn to_refusal(problem: &RequestError) -> Option<Refusal> {
     refusals.into_iter().find(|(error, _)| problem.is(*error)).map(|(_, refusal)| refusal)
 }
 
-fn to_etcd_txn(transaction: Transaction, holding: HoldingLeases) -> Txn {
+pub(crate) fn to_etcd_txn(transaction: Transaction, holding: HoldingLeases) -> Txn {
     let Transaction { when, then, otherwise } = transaction;
     let ops = |nodes: Vec<Node>| nodes.into_iter().map(|node| to_etcd_op(node, holding)).collect::<Vec<_>>();
     let mut txn = Txn::new();

@@ -14,15 +14,12 @@
 //! that comes too late leaves the new fence alone. A site that must return before it has opened keeps the key, which may still say
 //! that the site's revision is not raised. There the key `switch` ends the opening.
 
-use etcd_client::{Compare, CompareOp, KeyValue, Txn, TxnOp};
+use super::site::Site;
+use super::steps::{LIFTING, SwitchError, new_epoch, new_owner, parse_site_record, require};
+use crate::engine::transaction::{Guard, Node, Outcome, Transaction};
+use crate::store::checkpoint::{Opening, Refusals, Role, SiteRecord, SiteRole};
 
-use super::steps::{
-    LIFTING, SwitchError, compare_unchanged, connect_to_site, new_epoch, parse_site_record, read_own_keys,
-    send_transaction, switch_error, with_step_deadline,
-};
-use crate::client::connect::Access;
-use crate::config::MirrorId;
-use crate::store::checkpoint::{Opening, Owner, Refusals, Role, SiteRecord, SiteRole};
+const RECORD_CHANGED: &str = "the site's record has changed meanwhile";
 
 /// Who has written the key `unsent`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,167 +50,131 @@ pub fn taken_over(before: &SiteRecord, term: u64) -> SiteRecord {
 }
 
 /// Makes a site active in the term of `opening`, if its record is still `seen`. No agent copies into it afterwards.
-pub async fn take_over(
-    site: &Access,
-    id: &MirrorId,
-    seen: &SiteRecord,
-    opening: Opening,
-) -> Result<(), SwitchError> {
-    let mut changes =
-        vec![TxnOp::put(id.key("opening"), opening.text(), None), TxnOp::delete(id.key("unsent"), None)];
+pub async fn take_over(site: &dyn Site, seen: &SiteRecord, opening: Opening) -> Result<(), SwitchError> {
+    let mut changes = vec![site.put_op("opening", opening.text()), site.delete_op("unsent")];
     if seen.role == SiteRole::Follower {
         // The revision of this key later shows which keys were written after the promotion.
-        let owner = Owner { epoch: new_epoch(), role: Role::Promoted };
-        changes.push(TxnOp::put(id.key("owner"), owner.text(), None));
+        changes.push(site.put_op("owner", new_owner(Role::Promoted)));
     }
-    replace_site_record(site, id, seen, &taken_over(seen, opening.term), changes).await
+    replace_site_record(site, seen, &taken_over(seen, opening.term), changes).await
 }
 
 /// Makes a site active in `term` after a user has approved a [realignment](crate::agent::duty::Duty::Realign), if its record is
 /// still `seen`. The site is not named in `handledActive`, so a crash before the other site follows leads to a new plan.
 pub(crate) async fn realign_site(
-    site: &Access,
-    id: &MirrorId,
+    site: &dyn Site,
     seen: Option<&SiteRecord>,
     term: u64,
 ) -> Result<(), SwitchError> {
     let next = SiteRecord::new(term, SiteRole::Active, String::new(), String::new());
     let mut changes = vec![
-        TxnOp::put(id.key("opening"), Opening { term, above: None }.text(), None),
-        TxnOp::put(id.key("owner"), Owner { epoch: new_epoch(), role: Role::Promoted }.text(), None),
-        TxnOp::delete(id.key("unsent"), None),
+        site.put_op("opening", Opening { term, above: None }.text()),
+        site.put_op("owner", new_owner(Role::Promoted)),
+        site.delete_op("unsent"),
         // The checkpoint does not say where the sites have diverged.
-        TxnOp::delete(id.key("checkpoint"), None),
+        site.delete_op("checkpoint"),
     ];
     if let Some(seen) = seen {
-        return replace_site_record(site, id, seen, &next, changes).await;
+        return replace_site_record(site, seen, &next, changes).await;
     }
-    changes.push(TxnOp::put(id.key("site"), next.text(), None));
-    let is_absent = Compare::create_revision(id.key("site"), CompareOp::Equal, 0);
-    send_transaction(site, Txn::new().when([is_absent]).and_then(changes))
-        .await?
-        .then_some(())
-        .ok_or_else(changed_meanwhile_error)
-}
-
-fn changed_meanwhile_error() -> SwitchError {
-    SwitchError("the site's record has changed meanwhile".to_owned())
+    changes.push(site.put_op("site", next.text()));
+    require(site.write_if(vec![site.is_absent("site")], changes).await?, RECORD_CHANGED)
 }
 
 /// Moves a follower to the term in which the active site went on without it. Its checkpoint stays valid.
 pub(crate) async fn move_follower_to_term(
-    site: &Access,
-    id: &MirrorId,
+    site: &dyn Site,
     seen: &SiteRecord,
     term: u64,
 ) -> Result<(), SwitchError> {
-    replace_site_record(site, id, seen, &SiteRecord { term, ..seen.clone() }, Vec::new()).await
+    replace_site_record(site, seen, &SiteRecord { term, ..seen.clone() }, Vec::new()).await
 }
 
 /// Replaces the key `site`. A promotion that arrives later changes nothing.
 async fn replace_site_record(
-    site: &Access,
-    id: &MirrorId,
+    site: &dyn Site,
     seen: &SiteRecord,
     next: &SiteRecord,
-    mut changes: Vec<TxnOp>,
+    mut changes: Vec<Node>,
 ) -> Result<(), SwitchError> {
-    let stored = with_step_deadline(async { read_own_keys(&connect_to_site(site).await?, site, id).await })
-        .await?
-        .site
-        .ok_or_else(changed_meanwhile_error)?;
-    if parse_site_record(&stored)? != *seen {
-        return Err(changed_meanwhile_error());
-    }
-    changes.extend([TxnOp::put(id.key("site"), next.text(), None), TxnOp::delete(id.key("switch"), None)]);
-    let transaction = Txn::new().when([compare_unchanged(id.key("site"), &stored)]).and_then(changes);
-    send_transaction(site, transaction).await?.then_some(()).ok_or_else(changed_meanwhile_error)
+    let stored = site.read_own_key("site").await?.ok_or_else(|| SwitchError(RECORD_CHANGED.to_owned()))?;
+    require(parse_site_record(&stored)? == *seen, RECORD_CHANGED)?;
+    changes.extend([site.put_op("site", next.text()), site.delete_op("switch")]);
+    require(site.write_if(vec![site.has_value("site", stored.value)], changes).await?, RECORD_CHANGED)
 }
 
 /// Adds an attempt to the refusals of a site.
-pub(crate) async fn record_refusal(
-    site: &Access,
-    id: &MirrorId,
-    term: u64,
-    attempt: u32,
-) -> Result<(), SwitchError> {
-    let key = id.key("refused");
-    let read = with_step_deadline(async {
-        connect_to_site(site).await?.get(key.clone(), None).await.map_err(switch_error(site))
-    })
-    .await?;
-    let stored = read.kvs().first();
-    let mut refusals = stored.and_then(|stored| Refusals::parse(stored.value()).ok()).unwrap_or_default();
+pub(crate) async fn record_refusal(site: &dyn Site, term: u64, attempt: u32) -> Result<(), SwitchError> {
+    let stored = site.read_own_key("refused").await?;
+    let mut refusals =
+        stored.as_ref().and_then(|stored| Refusals::parse(&stored.value).ok()).unwrap_or_default();
     refusals.add(term, attempt);
-    let unchanged =
-        Compare::mod_revision(key.clone(), CompareOp::Equal, stored.map_or(0, KeyValue::mod_revision));
-    let transaction = Txn::new().when([unchanged]).and_then([TxnOp::put(key, refusals.text(), None)]);
-    send_transaction(site, transaction)
-        .await?
-        .then_some(())
-        .ok_or_else(|| SwitchError("the key `refused` has changed meanwhile".to_owned()))
+    let when = vec![site.is_unwritten("refused", stored.as_ref())];
+    let is_recorded = site.write_if(when, vec![site.put_op("refused", refusals.text())]).await?;
+    require(is_recorded, "the key `refused` has changed meanwhile")
 }
 
-/// Deletes one of the mirror's own keys.
-pub(crate) async fn delete_own_key(site: &Access, id: &MirrorId, name: &str) -> Result<(), SwitchError> {
-    send_transaction(site, Txn::new().and_then([TxnOp::delete(id.key(name), None)])).await.map(drop)
+/// Deletes the key `unsent`, whoever has written it.
+pub(crate) async fn clear_unsent(site: &dyn Site) -> Result<(), SwitchError> {
+    site.write(vec![site.delete_op("unsent")]).await?;
+    Ok(())
 }
 
 /// Begins to let writers into a site that has become active. Returns `false` if the writers are in already, or if a
 /// switchover or the site's return has begun since.
-pub async fn begin_opening(site: &Access, id: &MirrorId) -> Result<bool, SwitchError> {
-    send_transaction(
-        site,
-        Txn::new().when(opening_conditions(id)).and_then([TxnOp::put(id.key("unsent"), LIFTING, None)]),
-    )
-    .await
+pub async fn begin_opening(site: &dyn Site) -> Result<bool, SwitchError> {
+    write_if_exists(site, "opening", vec![site.is_absent("switch")], site.put_op("unsent", LIFTING)).await
 }
 
 /// Keeps a site that is active in a term before `term` from opening. The site's own agent may not know that the site has been
 /// replaced, and would lift the fence that its return needs.
-pub async fn retire_site(site: &Access, id: &MirrorId, term: u64) -> Result<(), SwitchError> {
-    let Some(stored) =
-        with_step_deadline(async { read_own_keys(&connect_to_site(site).await?, site, id).await })
-            .await?
-            .site
-    else {
-        return Ok(());
-    };
+pub async fn retire_site(site: &dyn Site, term: u64) -> Result<(), SwitchError> {
+    let Some(stored) = site.read_own_key("site").await? else { return Ok(()) };
     let record = parse_site_record(&stored)?;
-    if record.role != SiteRole::Active || record.term >= term {
-        return Ok(());
+    if record.role == SiteRole::Active && record.term < term {
+        let when = vec![site.is_absent("switch"), site.has_value("site", stored.value)];
+        write_if_exists(site, "opening", when, site.put_op("switch", new_epoch())).await?;
     }
-    let when = [opening_conditions(id), vec![compare_unchanged(id.key("site"), &stored)]].concat();
-    send_transaction(site, Txn::new().when(when).and_then([TxnOp::put(id.key("switch"), new_epoch(), None)]))
-        .await
-        .map(drop)
-}
-
-fn opening_conditions(id: &MirrorId) -> Vec<Compare> {
-    vec![
-        Compare::create_revision(id.key("opening"), CompareOp::Greater, 0),
-        Compare::create_revision(id.key("switch"), CompareOp::Equal, 0),
-    ]
+    Ok(())
 }
 
 /// Records that writers are let into a site that has become active, so that a switchover can begin.
-pub(crate) async fn end_opening(site: &Access, id: &MirrorId) -> Result<(), SwitchError> {
-    let is_lifting = Compare::value(id.key("unsent"), CompareOp::Equal, LIFTING);
-    let delete = |name| TxnOp::delete(id.key(name), None);
-    let ended = Txn::new().when([is_lifting]).and_then(["opening", "unsent"].map(delete));
-    send_transaction(site, ended.or_else([delete("opening")])).await.map(drop)
+pub(crate) async fn end_opening(site: &dyn Site) -> Result<(), SwitchError> {
+    let ended = Transaction {
+        when: vec![site.has_value("unsent", LIFTING)],
+        then: vec![site.delete_op("opening"), site.delete_op("unsent")],
+        otherwise: vec![site.delete_op("opening")],
+    };
+    site.transact(ended).await?;
+    Ok(())
 }
 
 /// Begins to lift the fence that was written at this revision. Returns `false` if the site has another fence by now, or if the
 /// fence's attempt has sent the promotion and `is_cancelled` does not say that the follower will refuse it.
 pub(crate) async fn begin_lifting(
-    site: &Access,
-    id: &MirrorId,
+    site: &dyn Site,
     fenced_at: i64,
     is_cancelled: bool,
 ) -> Result<bool, SwitchError> {
-    let mut when = vec![Compare::mod_revision(id.key("fence"), CompareOp::Equal, fenced_at)];
-    when.extend((!is_cancelled).then(|| Compare::create_revision(id.key("unsent"), CompareOp::Greater, 0)));
-    send_transaction(site, Txn::new().when(when).and_then([TxnOp::put(id.key("unsent"), LIFTING, None)]))
-        .await
+    let when = vec![Guard::Modified(site.id().key("fence"), fenced_at)];
+    let lifting = site.put_op("unsent", LIFTING);
+    if is_cancelled {
+        return Ok(site.write_if(when, vec![lifting]).await?);
+    }
+    write_if_exists(site, "unsent", when, lifting).await
+}
+
+/// Makes a change if the key `name` exists and all conditions hold, and returns whether it did. A [`Guard`] can only say that a
+/// key does not exist, so the change is in the other branch of a nested transaction.
+async fn write_if_exists(
+    site: &dyn Site,
+    name: &str,
+    when: Vec<Guard>,
+    change: Node,
+) -> Result<bool, SwitchError> {
+    let unless_absent =
+        Transaction { when: vec![site.is_absent(name)], then: Vec::new(), otherwise: vec![change] };
+    let transaction = Transaction { when, then: vec![Node::Nested(unless_absent)], otherwise: Vec::new() };
+    let answer = site.transact(transaction).await?;
+    Ok(matches!(answer.results.first(), Some(Outcome::Nested(absent)) if !absent.succeeded))
 }

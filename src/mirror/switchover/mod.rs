@@ -1,5 +1,6 @@
 //! Makes the target the active site: the fence, the promotion, and the writes that a lost site did not hand over.
 
+pub mod etcd_site;
 pub mod fence;
 pub mod fenced_keys;
 pub mod leases;
@@ -9,4 +10,5 @@ pub mod permissions;
 pub mod promote;
 pub(crate) mod returned_site;
 pub mod revisions;
+pub mod site;
 pub mod steps;

@@ -83,10 +83,10 @@ pub async fn fence(side: &Writers) -> Result<(), FenceError> {
 }
 
 /// Permissions that [`remove_permissions`] has removed.
-pub(crate) struct Removed {
-    record: FenceRecord,
+pub struct Removed {
+    pub record: FenceRecord,
     /// The record as it is stored.
-    value: Vec<u8>,
+    pub value: Vec<u8>,
 }
 
 /// Removes the writers' permissions. The site counts as fenced only after [`confirm_record`].

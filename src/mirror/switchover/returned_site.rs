@@ -3,16 +3,11 @@
 
 use std::cmp::Ordering;
 
-use etcd_client::{Client, GetOptions};
 use quorate_etcd::ClusterId;
 
 use super::lost_writes::{Lost, Search};
-use super::steps::{
-    BothSides, SwitchError, connect_to_site, new_epoch, parse_site_record, read_own_keys, switch_error,
-};
-use crate::client::connect::Access;
-use crate::client::target::with_deadline;
-use crate::client::wire::range_options;
+use super::site::BothSides;
+use super::steps::{SwitchError, new_epoch, parse_site_record};
 use crate::config::{Config, InitialSyncPolicy};
 use crate::engine::machine::OwnKeys;
 use crate::engine::resync::Counts;
@@ -39,20 +34,18 @@ pub(crate) async fn plan_for_approval(
     term: u64,
     baseline: Baseline,
 ) -> Result<(Lost, Counts), SwitchError> {
-    let mut kv = connect_to_site(&pair.new).await?.kv_client();
-    let key = pair.id.key("plan");
-    let read = with_deadline(kv.get(key.clone(), None)).await.map_err(switch_error(&pair.new))?;
-    let stored = read.kvs().first().and_then(|stored| stored.value_str().ok());
+    let new = pair.new.own();
+    let stored = new.read_own_key("plan").await?.and_then(|stored| String::from_utf8(stored.value).ok());
     let token = match stored {
-        Some(token) if token.starts_with(&format!("{term} ")) => token.to_owned(),
+        Some(token) if token.starts_with(&format!("{term} ")) => token,
         Some(_) | None => {
             let token = format!("{term} {}", new_epoch());
-            with_deadline(kv.put(key, token.clone(), None)).await.map_err(switch_error(&pair.new))?;
+            new.write(vec![new.put_op("plan", token.clone())]).await?;
             token
         }
     };
     let (lost, counts) = survey(pair, site, term, baseline, &token).await?;
-    keep(pair, &lost).await?;
+    new.write(vec![new.put_op("lost", lost.text())]).await?;
     Ok((lost, counts))
 }
 
@@ -65,25 +58,18 @@ async fn survey(
     baseline: Baseline,
     token: &str,
 ) -> Result<(Lost, Counts), SwitchError> {
-    let source = connect_to_site(&pair.old).await?;
-    let target = connect_to_site(&pair.new).await?;
-    let (old, new) = tokio::try_join!(
-        read_own_keys(&source, &pair.old, &pair.id),
-        read_own_keys(&target, &pair.new, &pair.id)
-    )?;
+    let (old, new) = tokio::try_join!(pair.old.own().read_own_keys(), pair.new.own().read_own_keys())?;
     // The reverse mirror will copy the keys of the current configuration, whichever the checkpoint has.
     let config = pair.back.reversed();
-    let keyspace = config.keyspace().map_err(|problem| SwitchError(problem.to_string()))?;
+    let keyspace = config.keyspace()?;
     let diverged = if baseline == Baseline::Checkpoint { divergence_point(&old, &new) } else { None };
     let (checkpoint, promoted) = diverged.unwrap_or_else(|| (nothing_copied(&config), 0));
-    let revision = read_revision(pair, &source, &pair.old).await?;
-    let target_revision = read_revision(pair, &target, &pair.new).await?;
     let scope = serde_json::json!([token, old.cluster, new.cluster, checkpoint.config, config]).to_string();
-    let begun = Lost { term, site: site.to_owned(), revision, ..Lost::default() };
+    let begun = Lost { term, site: site.to_owned(), revision: old.revision, ..Lost::default() };
     let mut search = Search::new(&keyspace, &checkpoint, promoted, begun).for_plan(config.leases, &scope);
-    let source = AtRevision { client: source, revision };
-    let target = AtRevision { client: target, revision: target_revision };
-    let reader = PairReader::new(source, target, config, keyspace.clone(), &pair.id);
+    let source = AtRevision { site: pair.old.own(), revision: old.revision };
+    let target = AtRevision { site: pair.new.own(), revision: new.revision };
+    let reader = PairReader::new(source, target, config, keyspace.clone());
     let mut cursor: Option<Vec<u8>> = None;
     // Each iteration reads one page.
     while let Some(place) = keyspace.next(cursor.as_deref()) {
@@ -134,41 +120,16 @@ fn nothing_copied(config: &Config) -> Checkpoint {
     }
 }
 
-/// Stores the list at the promoted site.
-pub(crate) async fn keep(pair: &BothSides, lost: &Lost) -> Result<(), SwitchError> {
-    let client = connect_to_site(&pair.new).await?;
-    let put = with_deadline(client.kv_client().put(pair.id.key("lost"), lost.text(), None)).await;
-    put.map(drop).map_err(switch_error(&pair.new))
-}
-
-/// Whether the returned site answers, and is still at this revision.
-pub(crate) async fn is_at(pair: &BothSides, revision: i64) -> bool {
-    let Ok(client) = connect_to_site(&pair.old).await else { return false };
-    read_revision(pair, &client, &pair.old).await.is_ok_and(|head| head == revision)
-}
-
-/// Current revision of a site.
-async fn read_revision(pair: &BothSides, client: &Client, access: &Access) -> Result<i64, SwitchError> {
-    let count = GetOptions::new().with_count_only();
-    let read = with_deadline(client.kv_client().get(pair.id.key("site"), Some(count)))
-        .await
-        .map_err(switch_error(access))?;
-    Ok(read.header().map_or(0, etcd_client::ResponseHeader::revision))
-}
-
 /// Whether the new site has a key that the mirror would copy, or one that it ignores.
 pub(crate) async fn has_keys(pair: &BothSides) -> Result<bool, SwitchError> {
     let keyspace = pair.keyspace()?;
-    let mut kv = connect_to_site(&pair.new).await?.kv_client();
     let own = Span::of_prefix(OWN_KEYS);
     for span in keyspace.spans(Side::Source) {
         // The mirrors' own keys may be its first ones.
         let after_own = own.end.as_deref().filter(|end| span.contains(end)).map(|end| span.from(Some(end)));
         for part in [span].into_iter().chain(after_own) {
-            let first =
-                with_deadline(kv.get(part.start.clone(), Some(range_options(&part, 1).with_keys_only())))
-                    .await;
-            if first.map_err(switch_error(&pair.new))?.kvs().iter().any(|kv| !own.contains(kv.key())) {
+            let first = pair.new.own().page(part, 1, 0).await?;
+            if first.entries.iter().any(|entry| !own.contains(&entry.key)) {
                 return Ok(true);
             }
         }

@@ -9,13 +9,13 @@
 //!
 //! The follower's revision is raised by empty puts of the key `pad`, most of them while the mirror copies.
 
-use etcd_client::{Client, Compare, CompareOp, Error, ResponseHeader, Txn, TxnOp};
+use etcd_client::{Client, Error, ResponseHeader};
 use futures::future::try_join_all;
-use quorate_client::error::{EtcdError, classify};
+use quorate_client::error::EtcdError;
 pub use quorate_report::mirror::LARGEST_GAP;
 
-use super::steps::{SwitchError, connect_to_site, send_transaction, switch_error};
-use crate::client::connect::Access;
+use super::site::{RequestError, Site};
+use super::steps::SwitchError;
 use crate::client::keys::read_keys;
 use crate::client::target::with_deadline;
 use crate::config::MirrorId;
@@ -30,7 +30,12 @@ const MESSAGE_ROUNDING: i64 = 50_000;
 const MAX_CONCURRENT_PUTS: i64 = 128;
 
 /// Raises the revision of a site from `head` to at least `goal`, and returns the new revision.
-pub async fn raise_revision(client: &Client, id: &MirrorId, mut head: i64, goal: i64) -> Result<i64, Error> {
+pub(super) async fn raise_by_puts(
+    client: &Client,
+    id: &MirrorId,
+    mut head: i64,
+    goal: i64,
+) -> Result<i64, Error> {
     while head < goal {
         let puts = (0..(goal - head).min(MAX_CONCURRENT_PUTS)).map(async |_| {
             let answer = with_deadline(client.kv_client().put(id.key("pad"), "", None)).await?;
@@ -42,16 +47,11 @@ pub async fn raise_revision(client: &Client, id: &MirrorId, mut head: i64, goal:
 }
 
 /// Raises the revision of a site to at least `goal`, and compacts all of its history.
-pub(crate) async fn raise_and_compact(
-    client: &Client,
-    id: &MirrorId,
-    head: i64,
-    goal: i64,
-) -> Result<(), Error> {
-    let head = raise_revision(client, id, head, goal).await?;
-    match with_deadline(client.kv_client().compact(head, None)).await {
-        Err(error) if classify(&error) != Some(EtcdError::Compacted) => Err(error),
-        Ok(_) | Err(_) => Ok(()),
+pub(crate) async fn raise_and_compact(site: &dyn Site, head: i64, goal: i64) -> Result<(), RequestError> {
+    let head = site.raise_revision(head, goal).await?;
+    match site.compact(head).await {
+        Err(error) if !error.is(EtcdError::Compacted) => Err(error),
+        Ok(()) | Err(_) => Ok(()),
     }
 }
 
@@ -111,31 +111,28 @@ fn need_of(head: i64, site: &SiteRecord, opening: Option<Opening>, copied: Optio
 }
 
 /// Fails if this user may not compact the site. etcd checks the permission first, and then refuses the revision.
-pub(crate) async fn may_compact(site: &Access) -> Result<(), SwitchError> {
-    match with_deadline(connect_to_site(site).await?.kv_client().compact(i64::MAX, None)).await {
-        Err(error) if classify(&error) != Some(EtcdError::FutureRevision) => Err(switch_error(site)(error)),
-        Ok(_) | Err(_) => Ok(()),
+pub(crate) async fn may_compact(site: &dyn Site) -> Result<(), RequestError> {
+    match site.compact(i64::MAX).await {
+        Err(error) if !error.is(EtcdError::FutureRevision) => Err(error),
+        Ok(()) | Err(_) => Ok(()),
     }
 }
 
 /// Raises a promoted site to the revision in its key `opening`, and records that this is done. Without `rises` the revision
 /// stays, and only the record changes.
-pub async fn raise(site: &Access, name: &str, id: &MirrorId, rises: bool) -> Result<(), SwitchError> {
-    let client = connect_to_site(site).await?;
-    let failed = switch_error(site);
-    let read = with_deadline(client.kv_client().get(id.key("opening"), None)).await.map_err(&failed)?;
-    let opening = read.kvs().first().and_then(|stored| Opening::parse(stored.value()).ok());
+pub(crate) async fn raise(site: &dyn Site, name: &str, rises: bool) -> Result<(), SwitchError> {
+    let read = site.read(vec![site.id().key("opening")]).await?;
+    let opening = read.values.iter().flatten().find_map(|stored| Opening::parse(&stored.value).ok());
     let Some(opening @ Opening { above: Some(above), .. }) = opening else { return Ok(()) };
     if rises {
-        let head = read.header().map_or(0, ResponseHeader::revision);
-        if let Some(why) = too_large(name, head, above) {
+        if let Some(why) = too_large(name, read.revision, above) {
             return Err(SwitchError(why));
         }
-        raise_and_compact(&client, id, head, above).await.map_err(&failed)?;
+        raise_and_compact(site, read.revision, above).await?;
     }
-    let unchanged = Compare::value(id.key("opening"), CompareOp::Equal, opening.text());
-    let done = TxnOp::put(id.key("opening"), Opening { above: None, ..opening }.text(), None);
-    send_transaction(site, Txn::new().when([unchanged]).and_then([done])).await.map(drop)
+    let raised = site.put_op("opening", Opening { above: None, ..opening }.text());
+    site.write_if(vec![site.has_value("opening", opening.text())], vec![raised]).await?;
+    Ok(())
 }
 
 #[cfg(test)]

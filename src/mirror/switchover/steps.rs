@@ -46,29 +46,22 @@
 
 use std::time::Duration;
 
-use etcd_client::{
-    Client, Compare, CompareOp, Error, Event, EventType, KeyValue, StatusResponse, Txn, TxnOp, WatchOptions,
-    WatchStream,
-};
-use quorate_etcd::ClusterId;
+use futures::TryStreamExt;
 
 use super::leases::sessions;
-use super::promote;
-use crate::client::changes::{Wanted, changes};
-use crate::client::connect::{Access, describe_error, reach, read_status};
-use crate::client::target::{read_own, with_deadline};
-use crate::client::wire::WATCH_BYTES;
-use crate::config::{Config, InitialSyncPolicy, LeasePolicy, MirrorId};
+use super::site::{BothSides, RequestError, Site};
+use crate::client::changes::{Wanted, read_changes};
+use crate::config::{InitialSyncPolicy, LeasePolicy};
 use crate::engine::machine::OwnKeys;
-use crate::engine::transaction::OwnKey;
-use crate::keyspace::{Fate, Keyspace, Side, Span};
+use crate::engine::transaction::{OwnKey, Transaction};
+use crate::keyspace::{Fate, InvalidKeyspace, Side};
 use crate::store::checkpoint::{
-    Area, Checkpoint, Opening, Owner, Position, Role, Scan, SiteRecord, SiteRole, SourceIdentity,
+    Area, Checkpoint, Opening, Owner, Position, Role, Scan, SiteRecord, SiteRole,
 };
 use crate::verify::VerifyResult;
 
-/// How long all requests of one step may take together.
-const DEADLINE: Duration = Duration::from_secs(30);
+/// How long a cancellation may take, with all its attempts.
+const CANCEL_DEADLINE: Duration = Duration::from_secs(30);
 /// How long the old site is watched for writes when a user says that its writers are stopped.
 const WRITE_WATCH_DURATION: Duration = Duration::from_secs(2);
 /// How long a switchover may keep writers out before it sends the promotion. With 300 ms to both sites it needs half this time.
@@ -84,131 +77,106 @@ pub(super) const LIFTING: &str = "lifting";
 #[error("{0}")]
 pub struct SwitchError(pub String);
 
-/// Access to both sites of a mirror.
-#[derive(Clone, Debug)]
-pub struct BothSides {
-    /// The mirror's ID.
-    pub id: MirrorId,
-    /// The site that was active.
-    pub old: Access,
-    /// The site that becomes active.
-    pub new: Access,
-    /// Which keys are where, seen from the new site.
-    pub back: Config,
-}
-
-impl BothSides {
-    /// The keyspace of the mirror from the new site.
-    pub(crate) fn keyspace(&self) -> Result<Keyspace, SwitchError> {
-        self.back.keyspace().map_err(|error| SwitchError(error.to_string()))
+impl From<RequestError> for SwitchError {
+    fn from(error: RequestError) -> Self {
+        Self(error.to_string())
     }
 }
+
+impl From<InvalidKeyspace> for SwitchError {
+    fn from(error: InvalidKeyspace) -> Self {
+        Self(error.to_string())
+    }
+}
+
+/// Fails with `problem` unless the conditions of a transaction have held.
+pub(super) fn require(has_succeeded: bool, problem: &str) -> Result<(), SwitchError> {
+    if has_succeeded { Ok(()) } else { Err(SwitchError(problem.to_owned())) }
+}
+
+const CANCELLED: &str = "the switch was cancelled meanwhile";
 
 /// One attempt to switch, identified by its token in the key `switch` of the new site.
 #[derive(Clone, Debug)]
 pub struct Attempt(String);
 
 impl Attempt {
+    /// Begins an attempt. Earlier attempts can no longer promote.
+    pub async fn begin(new: &dyn Site) -> Result<Self, SwitchError> {
+        let site = follower_record(&new.read_own_keys().await?)?;
+        let token = new_epoch();
+        let when = vec![new.has_value("site", site.value)];
+        let has_begun = new.write_if(when, vec![new.put_op("switch", token.clone())]).await?;
+        require(has_begun, "the sites' records have changed meanwhile")?;
+        Ok(Self(token))
+    }
+
     /// Whether `token` is that of this attempt.
     pub fn is(&self, token: &[u8]) -> bool {
         self.0.as_bytes() == token
     }
+
+    /// Records at the old site that this attempt has sent no promotion. No earlier attempt can promote, because its token has
+    /// been replaced. Fails if another attempt has begun meanwhile.
+    pub async fn write_unsent(&self, pair: &BothSides) -> Result<(), SwitchError> {
+        let old = pair.old.strongest();
+        let unless_lifting = Transaction {
+            when: vec![old.has_value("unsent", LIFTING)],
+            then: Vec::new(),
+            // The fence that follows must not be taken for the one from before the old site's own promotion.
+            otherwise: vec![old.put_op("unsent", self.0.clone()), old.delete_op("opening")],
+        };
+        let is_lifting = old.transact(unless_lifting).await?.succeeded;
+        require(!is_lifting, "the agent at the active site is lifting an earlier fence")?;
+        require(self.rewrite_token(pair.new.own(), "switch").await?, CANCELLED)?;
+        require(self.rewrite_unsent(old).await?, CANCELLED)
+    }
+
+    /// Writes the key `unsent` again if it has this attempt's token, and returns whether it had. If so, this attempt has sent no
+    /// promotion, and no other one has begun since.
+    pub async fn rewrite_unsent(&self, old: &dyn Site) -> Result<bool, SwitchError> {
+        self.rewrite_token(old, "unsent").await
+    }
+
+    /// Deletes this attempt's token from the key `unsent`, because the promotion is sent next.
+    pub async fn delete_unsent(&self, old: &dyn Site) -> Result<(), SwitchError> {
+        let when = vec![old.has_value("unsent", self.0.clone())];
+        require(old.write_if(when, vec![old.delete_op("unsent")]).await?, CANCELLED)
+    }
+
+    async fn rewrite_token(&self, site: &dyn Site, name: &str) -> Result<bool, SwitchError> {
+        let when = vec![site.has_value(name, self.0.clone())];
+        Ok(site.write_if(when, vec![site.put_op(name, self.0.clone())]).await?)
+    }
 }
 
-/// Begins an attempt. Earlier attempts can no longer promote.
-pub async fn attempt(pair: &BothSides) -> Result<Attempt, SwitchError> {
-    with_step_deadline(async {
-        let client = connect_to_site(&pair.new).await?;
-        let site = follower_record(&read_own_keys(&client, &pair.new, &pair.id).await?)?;
-        let key = pair.id.key("switch");
-        let token = new_epoch();
-        let transaction = Txn::new()
-            .when([compare_unchanged(pair.id.key("site"), &site)])
-            .and_then([TxnOp::put(key, token.clone(), None)]);
-        let answer =
-            with_deadline(client.kv_client().txn(transaction)).await.map_err(switch_error(&pair.new))?;
-        if answer.succeeded() {
-            return Ok(Attempt(token));
-        }
-        Err(SwitchError("the sites' records have changed meanwhile".to_owned()))
-    })
-    .await
+/// The result of [`cancel_attempts`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cancellation {
+    /// No attempt so far can promote the follower.
+    Done,
+    /// The follower is active already.
+    TooLate,
 }
 
-/// Prevents all attempts so far from promoting. Returns `false` if one already has; then nothing can be cancelled.
-pub async fn take_back(pair: &BothSides) -> Result<bool, SwitchError> {
-    with_step_deadline(async {
+/// Prevents all attempts so far from promoting.
+pub async fn cancel_attempts(new: &dyn Site) -> Result<Cancellation, SwitchError> {
+    let cancelled = async {
         for _ in 0..MAX_CANCEL_ATTEMPTS {
-            let client = connect_to_site(&pair.new).await?;
-            let own = read_own_keys(&client, &pair.new, &pair.id).await?;
+            let own = new.read_own_keys().await?;
             if own.site.as_ref().is_some_and(is_active) {
-                return Ok(false);
+                return Ok(Cancellation::TooLate);
             }
-            let transaction = Txn::new()
-                .when([compare_unchanged(pair.id.key("site"), &follower_record(&own)?)])
-                .and_then([TxnOp::delete(pair.id.key("switch"), None)]);
+            let when = vec![new.has_value("site", follower_record(&own)?.value)];
             // If the answer is lost or negative, the records show the outcome.
-            if with_deadline(client.kv_client().txn(transaction)).await.is_ok_and(|answer| answer.succeeded())
-            {
-                return Ok(true);
+            if new.write_if(when, vec![new.delete_op("switch")]).await == Ok(true) {
+                return Ok(Cancellation::Done);
             }
         }
         Err(SwitchError("unknown whether the switch was cancelled".to_owned()))
-    })
-    .await
-}
-
-/// Records at the old site that this attempt has sent no promotion. No earlier attempt can promote, because its token has been
-/// replaced. Fails if another attempt has begun meanwhile.
-pub async fn note_unsent(old: &Access, pair: &BothSides, attempt: &Attempt) -> Result<(), SwitchError> {
-    let key = |name: &str| pair.id.key(name);
-    // The fence that follows must not be taken for the one from before the old site's own promotion.
-    let noted = [TxnOp::put(key("unsent"), attempt.0.clone(), None), TxnOp::delete(key("opening"), None)];
-    let is_lifted = Compare::value(key("unsent"), CompareOp::Equal, LIFTING);
-    if send_transaction(old, Txn::new().when([is_lifted]).or_else(noted)).await? {
-        return Err(SwitchError("the agent at the active site is lifting an earlier fence".to_owned()));
-    }
-    let is_newest = confirm_token(&pair.new, pair.id.key("switch"), attempt).await?;
-    if is_newest && is_unsent(old, &pair.id, attempt).await? { Ok(()) } else { Err(cancelled_error()) }
-}
-
-/// Deletes this attempt's token from the key `unsent`, because the promotion is sent next.
-pub async fn sends(old: &Access, id: &MirrorId, attempt: &Attempt) -> Result<(), SwitchError> {
-    let own = Compare::value(id.key("unsent"), CompareOp::Equal, attempt.0.clone());
-    if change_if(old, own, TxnOp::delete(id.key("unsent"), None)).await? {
-        return Ok(());
-    }
-    Err(cancelled_error())
-}
-
-/// Whether this attempt has sent no promotion, and no other one has begun since. If so, the key `unsent` is written again.
-pub async fn is_unsent(old: &Access, id: &MirrorId, attempt: &Attempt) -> Result<bool, SwitchError> {
-    confirm_token(old, id.key("unsent"), attempt).await
-}
-
-/// Writes a key again if it has the attempt's token, and returns whether it had.
-async fn confirm_token(side: &Access, key: Vec<u8>, attempt: &Attempt) -> Result<bool, SwitchError> {
-    let own = Compare::value(key.clone(), CompareOp::Equal, attempt.0.clone());
-    change_if(side, own, TxnOp::put(key, attempt.0.clone(), None)).await
-}
-
-fn cancelled_error() -> SwitchError {
-    SwitchError("the switch was cancelled meanwhile".to_owned())
-}
-
-/// Changes a key of one site on this condition, and returns whether it was met.
-async fn change_if(side: &Access, condition: Compare, change: TxnOp) -> Result<bool, SwitchError> {
-    send_transaction(side, Txn::new().when([condition]).and_then([change])).await
-}
-
-/// Sends a transaction to one site, and returns whether its conditions were met.
-pub(super) async fn send_transaction(side: &Access, transaction: Txn) -> Result<bool, SwitchError> {
-    with_step_deadline(async {
-        let client = connect_to_site(side).await?;
-        let answer = with_deadline(client.kv_client().txn(transaction)).await.map_err(switch_error(side))?;
-        Ok(answer.succeeded())
-    })
-    .await
+    };
+    let late = |_| SwitchError(format!("no answer within {} s", CANCEL_DEADLINE.as_secs()));
+    tokio::time::timeout(CANCEL_DEADLINE, cancelled).await.map_err(late)?
 }
 
 fn is_active(site: &OwnKey) -> bool {
@@ -225,76 +193,94 @@ fn follower_record(own: &OwnKeys) -> Result<OwnKey, SwitchError> {
     }
 }
 
-/// Makes the new site active, unless something was written since `compared` or the attempt was cancelled. Returns the
-/// new term.
-/// Up to its revision `untouched` no other client has changed the new site.
-/// `above` is recorded as the revision to which the new site must be raised before its writers are let in.
-pub async fn promote(
-    pair: &BothSides,
-    attempt: &Attempt,
-    compared: &VerifyResult,
-    untouched: i64,
-    to: &str,
-    above: Option<i64>,
-) -> Result<u64, SwitchError> {
-    with_step_deadline(async {
-        let client = connect_to_site(&pair.new).await?;
-        let own = read_own_keys(&client, &pair.new, &pair.id).await?;
-        let (Some(owner), Some(checkpoint)) = (&own.owner, &own.checkpoint) else {
-            return Err(SwitchError("the follower has lost the mirror's keys".to_owned()));
-        };
-        let site = follower_record(&own)?;
-        let before = parse_site_record(&site)?;
-        check_as_compared(checkpoint, compared)?;
-        let next = SiteRecord {
-            unchecked_after: Some(untouched),
-            ..SiteRecord::new(before.term + 1, SiteRole::Active, before.peer.clone(), to.to_owned())
-        };
-        let promoted = Owner { epoch: new_epoch(), role: Role::Promoted };
-        let key = |name: &str| pair.id.key(name);
-        let transaction = Txn::new()
-            .when([
-                compare_unchanged(key("owner"), owner),
-                compare_unchanged(key("checkpoint"), checkpoint),
-                compare_unchanged(key("site"), &site),
-                Compare::value(key("switch"), CompareOp::Equal, attempt.0.clone()),
-            ])
-            .and_then([
-                TxnOp::put(key("owner"), promoted.text(), None),
-                TxnOp::put(key("site"), next.text(), None),
-                TxnOp::put(key("opening"), Opening { term: next.term, above }.text(), None),
-                TxnOp::delete(key("switch"), None),
-            ]);
-        let answer =
-            with_deadline(client.kv_client().txn(transaction)).await.map_err(switch_error(&pair.new))?;
-        if !answer.succeeded() {
-            return Err(SwitchError(
-                "the follower was written to after the comparison, or the switch was cancelled meanwhile"
-                    .to_owned(),
-            ));
-        }
-        Ok(next.term)
-    })
-    .await
+/// The last comparison before a promotion, which has found no difference.
+#[derive(Clone, Debug)]
+pub struct Compared {
+    pub verdict: VerifyResult,
+    /// Up to this revision of the follower no other client has changed a key there since it was compared.
+    pub untouched_through: i64,
 }
 
-/// Checks the revisions between a switchover's last check of the follower and its promotion (S7). Returns the revision of the old
-/// site up to which its keys are known to have equal copies; 0 if another client has changed the new site, or may have.
-/// `promoted` is the strongest access to the new site.
-pub async fn confirm_promotion(promoted: &Access, id: &MirrorId) -> Result<i64, SwitchError> {
-    let own = read_own_keys(&connect_to_site(promoted).await?, promoted, id).await?;
-    let (Some(site), Some(owner), Some(checkpoint)) = (&own.site, &own.owner, &own.checkpoint) else {
+impl Compared {
+    /// A comparison of all keys.
+    pub fn of_all_keys(verdict: VerifyResult) -> Self {
+        Self { untouched_through: verdict.target_revision, verdict }
+    }
+}
+
+/// What a promotion rests on, and what it records.
+#[derive(Clone, Copy, Debug)]
+pub struct Promotion<'a> {
+    pub attempt: &'a Attempt,
+    pub compared: &'a Compared,
+    /// Name of the new site.
+    pub to: &'a str,
+    /// The revision to which the new site must be raised before its writers are let in.
+    pub above: Option<i64>,
+}
+
+/// Makes the new site active, unless an agent has written since the comparison or the attempt was cancelled. Returns the new term.
+pub async fn promote(new: &dyn Site, promotion: Promotion<'_>) -> Result<u64, SwitchError> {
+    let Promotion { attempt, compared, to, above } = promotion;
+    let own = new.read_own_keys().await?;
+    let (Some(owner), Some(checkpoint)) = (&own.owner, &own.checkpoint) else {
+        return Err(SwitchError("the follower has lost the mirror's keys".to_owned()));
+    };
+    let site = follower_record(&own)?;
+    let before = parse_site_record(&site)?;
+    require(
+        is_as_compared(checkpoint, &compared.verdict),
+        "the follower was written to after the comparison",
+    )?;
+    let term = before.term + 1;
+    let next = SiteRecord {
+        unchecked_after: Some(compared.untouched_through),
+        ..SiteRecord::new(term, SiteRole::Active, before.peer, to.to_owned())
+    };
+    let when = vec![
+        new.has_value("owner", owner.value.clone()),
+        new.has_value("checkpoint", checkpoint.value.clone()),
+        new.has_value("site", site.value),
+        new.has_value("switch", attempt.0.clone()),
+    ];
+    let then = vec![
+        new.put_op("owner", new_owner(Role::Promoted)),
+        new.put_op("site", next.text()),
+        new.put_op("opening", Opening { term, above }.text()),
+        new.delete_op("switch"),
+    ];
+    let is_promoted = new.write_if(when, then).await?;
+    require(
+        is_promoted,
+        "the follower was written to after the comparison, or the switch was cancelled meanwhile",
+    )?;
+    Ok(term)
+}
+
+/// Whether the checkpoint is the one of the comparison.
+fn is_as_compared(checkpoint: &OwnKey, compared: &VerifyResult) -> bool {
+    let position = Checkpoint::parse(&checkpoint.value).map(|checkpoint| checkpoint.position);
+    position == Ok(Position::Stream { revision: compared.revision, offset: 0 })
+        && checkpoint.modified <= compared.target_revision
+}
+
+/// Checks the revisions between a switchover's last check of the follower and its promotion (S7), and records if they are clean.
+/// Returns the revision of the old site up to which its keys are known to have equal copies; 0 if another client has changed the
+/// new site, or may have.
+pub async fn confirm_promotion(new: &dyn Site) -> Result<i64, SwitchError> {
+    let own = new.read_own_keys().await?;
+    let (Some(site), Some(owner), Some(checkpoint)) = (own.site, own.owner, own.checkpoint) else {
         return Ok(0);
     };
     let Ok(checkpoint) = Checkpoint::parse(&checkpoint.value) else { return Ok(0) };
     let compared = checkpoint.position.whole();
-    let record = parse_site_record(site)?;
+    let record = parse_site_record(&site)?;
     let Some(since) = record.unchecked_after.filter(|since| since + 1 != owner.modified) else {
         return Ok(compared);
     };
-    let keyspace = checkpoint.config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
+    let keyspace = checkpoint.config.keyspace()?;
     let wanted = Wanted { keyspace: &keyspace, side: Side::Target, since, before: Some(owner.modified) };
-    let Some(changes) = changes(promoted, id, wanted).await.map_err(SwitchError)? else {
+    let Some(changes) = read_changes(new, wanted).await? else {
         tracing::warn!(
             "it is not known whether other clients wrote to the new site just before its promotion"
         );
@@ -308,25 +294,12 @@ pub async fn confirm_promotion(promoted: &Access, id: &MirrorId) -> Result<i64, 
         return Ok(0);
     }
     let checked = SiteRecord { unchecked_after: None, ..record };
-    change_if(
-        promoted,
-        compare_unchanged(id.key("site"), site),
-        TxnOp::put(id.key("site"), checked.text(), None),
-    )
-    .await?;
+    new.write_if(vec![new.has_value("site", site.value)], vec![new.put_op("site", checked.text())]).await?;
     Ok(compared)
 }
 
-/// Lets keys of the active site expire that had a lease at the other one. `config` has the active site as its source.
-pub(crate) async fn expire(active: &Access, id: &MirrorId, config: &Config) -> Result<(), SwitchError> {
-    let keyspace = config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
-    let client = connect_to_site(active).await?;
-    let expired = promote::expire_held_keys(&client, id, &keyspace.spans(Side::Source)).await;
-    expired.map(drop).map_err(switch_error(active))
-}
-
 /// How the old site becomes the follower.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Reversal<'a> {
     /// The term that the old site must still be in. The old site leaves that term if a user there gives up the new site.
     pub from: Option<u64>,
@@ -334,80 +307,99 @@ pub struct Reversal<'a> {
     pub term: u64,
     /// Name of the new site.
     pub to: &'a str,
-    /// The first scan. If it is approved, a plan has counted all keys of the current configuration.
-    pub begins: Scan,
-    /// Revision of the old site up to which its keys are equal copies, or were listed for the approval; 0 if that is unknown.
+    /// Whether a user has approved a plan, which has counted all keys of the current configuration.
+    pub is_approved: bool,
+    /// Revision of the old site up to which its keys have equal copies, or were listed for the approval; 0 if that is unknown.
     pub equal_through: i64,
-    /// The old site's leases that are to be [revoked](super::leases::sessions).
-    pub sessions: Vec<i64>,
 }
 
-/// Makes the old site follow the new one. With an approval the old site may also be a follower of an earlier term.
+/// Makes the old site follow the new one, and notes which of its leases are to be [revoked](sessions). With an approval the old
+/// site may also be a follower of an earlier term.
 pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), SwitchError> {
-    let Reversal { from, term, to, begins, equal_through, sessions } = reversal;
-    with_step_deadline(async {
-        let (old, new) = tokio::try_join!(connect_to_site(&pair.old), connect_to_site(&pair.new))?;
-        let (own, promoted) = tokio::try_join!(
-            read_own_keys(&old, &pair.old, &pair.id),
-            read_own_keys(&new, &pair.new, &pair.id)
-        )?;
-        let Some(site) = &own.site else {
-            return Err(SwitchError("the former active side has lost its key `site`".to_owned()));
-        };
-        let before = parse_site_record(site)?;
-        if before.role == SiteRole::Follower && before.term == term {
-            return Ok(());
-        }
-        if (before.role != SiteRole::Active && !begins.approved)
-            || before.term >= term
-            || from.is_some_and(|from| from != before.term)
-        {
-            return Err(SwitchError(format!(
-                "the former active side is at term {}, and the new one at term {term}",
-                before.term
-            )));
-        }
-        let (source, revision) = read_identity(&new, pair).await?;
-        let next = SiteRecord {
-            peer_revision: Some(revision),
-            ..SiteRecord::new(term, SiteRole::Follower, source.cluster.to_string(), to.to_owned())
-        };
-        let owned =
-            if equal_through > 0 { overwritable_areas(pair, &promoted, begins.approved) } else { Vec::new() };
-        let written =
-            become_follower_txn(pair, &own, (site, &next), source, Scan { owned, ..begins }, &sessions);
-        let answer = with_deadline(old.kv_client().txn(written)).await.map_err(switch_error(&pair.old))?;
-        if answer.succeeded() {
-            return Ok(());
-        }
-        Err(SwitchError("the mirror's keys on the former active side have changed meanwhile".to_owned()))
-    })
-    .await
+    let Reversal { from, term, to, is_approved, equal_through } = reversal;
+    let old = pair.old.own();
+    let sessions = pair.old.strongest().list_sessions(&pair.keyspace()?).await?;
+    let (own, promoted) = tokio::try_join!(biased; old.read_own_keys(), pair.new.own().read_own_keys())?;
+    let Some(site) = &own.site else {
+        return Err(SwitchError("the former active side has lost its key `site`".to_owned()));
+    };
+    let before = parse_site_record(site)?;
+    if before.role == SiteRole::Follower && before.term == term {
+        return Ok(());
+    }
+    let has_left_term = before.term >= term || from.is_some_and(|from| from != before.term);
+    if has_left_term || (before.role != SiteRole::Active && !is_approved) {
+        return Err(SwitchError(format!(
+            "the former active side is at term {}, and the new one at term {term}",
+            before.term
+        )));
+    }
+    let head = pair.new.own().head().await?;
+    let next = SiteRecord {
+        peer_revision: Some(head.revision),
+        ..SiteRecord::new(term, SiteRole::Follower, head.identity.cluster.to_string(), to.to_owned())
+    };
+    let counter = stored_checkpoint(&own).map_or(0, |checkpoint| checkpoint.counter) + 1;
+    let owned = if equal_through > 0 { overwritable_areas(pair, &promoted, is_approved) } else { Vec::new() };
+    let checkpoint = Checkpoint {
+        counter,
+        position: Position::Resync(Scan { owned, approved: is_approved, ..Scan::new(counter) }),
+        source: head.identity,
+        config: pair.back.clone(),
+        policy: InitialSyncPolicy::default(),
+        // The switchover's own writes there do not count as another client's.
+        checked_through: 0,
+    };
+    let when = vec![
+        old.has_value("site", site.value.clone()),
+        old.is_unwritten("owner", own.owner.as_ref()),
+        old.is_unwritten("checkpoint", own.checkpoint.as_ref()),
+    ];
+    let then = vec![
+        old.put_op("site", next.text()),
+        old.put_op("owner", new_owner(Role::Agent)),
+        old.put_op("checkpoint", checkpoint.text()),
+        // At a follower this key would request a switchover in the other direction.
+        old.delete_op("switch"),
+        sessions::store_op(pair.id(), &sessions),
+    ];
+    require(
+        old.write_if(when, then).await?,
+        "the mirror's keys on the former active side have changed meanwhile",
+    )
+}
+
+/// The keys of the old site that the reverse mirror may overwrite and delete: those that an approved plan has counted, or else
+/// those that were compared before the promotion. The file may have been edited since, and then select others.
+fn overwritable_areas(pair: &BothSides, promoted: &OwnKeys, is_approved: bool) -> Vec<Area> {
+    let compared = || stored_checkpoint(promoted).map(|last| last.config.reversed());
+    let config = if is_approved { Some(pair.back.clone()) } else { compared() };
+    config.map(|config| Area { config, below: None }).into_iter().collect()
+}
+
+fn stored_checkpoint(own: &OwnKeys) -> Option<Checkpoint> {
+    Checkpoint::parse(&own.checkpoint.as_ref()?.value).ok()
 }
 
 /// Finds a mirrored key that was put at the old site after this revision, or is put there during a short watch. Deletes do
 /// not count, because leases expire without a writer.
-pub(crate) async fn put_since(
-    pair: &BothSides,
-    config: &Config,
-    since: i64,
-) -> Result<Option<Vec<u8>>, SwitchError> {
-    let keyspace = config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
+pub(crate) async fn find_put_since(pair: &BothSides, since: i64) -> Result<Option<Vec<u8>>, SwitchError> {
+    let keyspace = pair.forward_keyspace()?;
     let spans = keyspace.spans(Side::Source);
-    let mut stream = with_step_deadline(watch_mirrored_ranges(pair, &spans, since + 1)).await?;
+    let watchers = spans.len();
+    let mut answers = pair.old.own().watch(spans, since + 1).await?;
     let mut created = 0;
-    let skips = config.leases == LeasePolicy::Skip;
+    let skips = pair.back.leases == LeasePolicy::Skip;
     let put = async {
-        while let Some(answer) = stream.message().await.map_err(switch_error(&pair.old))? {
-            if answer.canceled() {
-                return Err(SwitchError(format!("the old side ended a watch: {}", answer.cancel_reason())));
+        while let Some(answer) = answers.try_next().await? {
+            if let Some(canceled) = answer.canceled {
+                return Err(SwitchError(format!("the old side ended a watch: {}", canceled.reason)));
             }
-            created += usize::from(answer.created());
-            let puts = answer.events().iter().filter(|event| event.event_type() == EventType::Put);
-            let copied = puts.filter_map(Event::kv).filter(|kv| !(skips && kv.lease() != 0));
-            let mut keys = copied.map(KeyValue::key);
-            if let Some(key) = keys.find(|key| matches!(keyspace.of_source(key), Fate::Mirrored(_))) {
-                return Ok(Some(key.to_vec()));
+            created += usize::from(answer.created);
+            let changes = answer.events.into_iter().map(|event| event.change);
+            let mut copied = changes.filter(|change| change.value.is_some() && !(skips && change.lease != 0));
+            if let Some(put) = copied.find(|put| matches!(keyspace.of_source(&put.key), Fate::Mirrored(_))) {
+                return Ok(Some(put.key));
             }
         }
         Err(SwitchError("the old side ended a watch".to_owned()))
@@ -415,7 +407,7 @@ pub(crate) async fn put_since(
     let found = tokio::time::timeout(WRITE_WATCH_DURATION, put).await;
     match found {
         Ok(found) => found,
-        Err(_) if created == spans.len() => Ok(None),
+        Err(_) if created == watchers => Ok(None),
         Err(_) => Err(SwitchError(format!(
             "the old side opened no watch within {} s",
             WRITE_WATCH_DURATION.as_secs()
@@ -423,135 +415,14 @@ pub(crate) async fn put_since(
     }
 }
 
-/// Watches each mirrored range of the old site.
-async fn watch_mirrored_ranges(
-    pair: &BothSides,
-    spans: &[Span],
-    from: i64,
-) -> Result<WatchStream, SwitchError> {
-    let client = connect_to_site(&pair.old).await?;
-    let mut watches = client.watch_client().max_decoding_message_size(WATCH_BYTES);
-    let options = |span: &Span| WatchOptions::new().with_range(span.range_end()).with_start_revision(from);
-    let Some((first, others)) = spans.split_first() else {
-        return Err(SwitchError("nothing is mirrored".to_owned()));
-    };
-    let opened = watches.watch(first.start.clone(), Some(options(first))).await;
-    let mut stream = opened.map_err(switch_error(&pair.old))?;
-    for span in others {
-        stream.watch(span.start.clone(), Some(options(span))).await.map_err(switch_error(&pair.old))?;
-    }
-    Ok(stream)
-}
-
-/// The keys of the old site that the reverse mirror may overwrite and delete: those that an approved plan has counted, or else
-/// those that were compared before the promotion. The file may have been edited since, and then select others.
-fn overwritable_areas(pair: &BothSides, promoted: &OwnKeys, is_approved: bool) -> Vec<Area> {
-    let compared = promoted.checkpoint.as_ref().and_then(|stored| Checkpoint::parse(&stored.value).ok());
-    let config =
-        if is_approved { Some(pair.back.clone()) } else { compared.map(|last| last.config.reversed()) };
-    config.map(|config| Area { config, below: None }).into_iter().collect()
-}
-
-/// Writes the old site's own keys that make it a follower.
-fn become_follower_txn(
-    pair: &BothSides,
-    own: &OwnKeys,
-    (site, next): (&OwnKey, &SiteRecord),
-    source: SourceIdentity,
-    begins: Scan,
-    sessions: &[i64],
-) -> Txn {
-    let before = own.checkpoint.as_ref().and_then(|stored| Checkpoint::parse(&stored.value).ok());
-    let counter = before.map_or(0, |checkpoint| checkpoint.counter) + 1;
-    let checkpoint = Checkpoint {
-        counter,
-        position: Position::Resync(Scan { began: counter, ..begins }),
-        source,
-        config: pair.back.clone(),
-        policy: InitialSyncPolicy::default(),
-        // The switchover's own writes there do not count as another client's.
-        checked_through: 0,
-    };
-    let owner = Owner { epoch: new_epoch(), role: Role::Agent };
-    let key = |name: &str| pair.id.key(name);
-    let unchanged = |name: &str, stored: &Option<OwnKey>| {
-        let modified = stored.as_ref().map_or(0, |stored| stored.modified);
-        Compare::mod_revision(key(name), CompareOp::Equal, modified)
-    };
-    Txn::new()
-        .when([
-            compare_unchanged(key("site"), site),
-            unchanged("owner", &own.owner),
-            unchanged("checkpoint", &own.checkpoint),
-        ])
-        .and_then([
-            TxnOp::put(key("site"), next.text(), None),
-            TxnOp::put(key("owner"), owner.text(), None),
-            TxnOp::put(key("checkpoint"), checkpoint.text(), None),
-            // At a follower this key would request a switchover in the other direction.
-            TxnOp::delete(key("switch"), None),
-            sessions::store_op(&pair.id, sessions),
-        ])
-}
-
-/// Fails unless the checkpoint is the one of the comparison.
-fn check_as_compared(checkpoint: &OwnKey, compared: &VerifyResult) -> Result<(), SwitchError> {
-    let position = Checkpoint::parse(&checkpoint.value).map(|checkpoint| checkpoint.position);
-    let same =
-        matches!(position, Ok(Position::Stream { revision, offset: 0 }) if revision == compared.revision);
-    if same && checkpoint.modified <= compared.target_revision {
-        return Ok(());
-    }
-    Err(SwitchError("the follower was written to after the comparison".to_owned()))
-}
-
-/// Identity and revision of the new source. A linearizable read comes first, so that the member's status is just as current.
-async fn read_identity(client: &Client, pair: &BothSides) -> Result<(SourceIdentity, i64), SwitchError> {
-    let read = with_deadline(client.kv_client().get(pair.id.key("site"), None))
-        .await
-        .map_err(switch_error(&pair.new))?;
-    let status = with_deadline(read_status(client)).await.map_err(switch_error(&pair.new))?;
-    let header = read.header().ok_or_else(|| SwitchError("an answer without a header".to_owned()))?;
-    let identity = SourceIdentity {
-        cluster: ClusterId(header.cluster_id()),
-        term: status.as_ref().map_or(header.raft_term(), StatusResponse::raft_term),
-        applied: status.as_ref().map_or(0, StatusResponse::raft_applied_index),
-    };
-    Ok((identity, header.revision()))
-}
-
-pub(crate) async fn connect_to_site(access: &Access) -> Result<Client, SwitchError> {
-    reach(access).await.map_err(|error| SwitchError(error.to_string()))
-}
-
-pub(crate) async fn read_own_keys(
-    client: &Client,
-    access: &Access,
-    id: &MirrorId,
-) -> Result<OwnKeys, SwitchError> {
-    with_deadline(read_own(client, id)).await.map_err(switch_error(access))
-}
-
-/// Limits the time of a step. The step is boxed, because the futures of its callers would otherwise outgrow the stack.
-pub(super) fn with_step_deadline<T>(
-    step: impl Future<Output = Result<T, SwitchError>>,
-) -> impl Future<Output = Result<T, SwitchError>> {
-    let late = || SwitchError(format!("no answer within {} s", DEADLINE.as_secs()));
-    let step = Box::pin(step);
-    async move { tokio::time::timeout(DEADLINE, step).await.map_err(|_| late())? }
-}
-
-pub(crate) fn switch_error(access: &Access) -> impl Fn(Error) -> SwitchError {
-    |error| SwitchError(describe_error(access, &error))
-}
-
 pub(super) fn parse_site_record(site: &OwnKey) -> Result<SiteRecord, SwitchError> {
     SiteRecord::parse(&site.value)
         .map_err(|error| SwitchError(format!("the key `site` of one side: {error}")))
 }
 
-pub(super) fn compare_unchanged(key: Vec<u8>, stored: &OwnKey) -> Compare {
-    Compare::value(key, CompareOp::Equal, stored.value.clone())
+/// A value of the key `owner` that no running engine has.
+pub(super) fn new_owner(role: Role) -> Vec<u8> {
+    Owner { epoch: new_epoch(), role }.text()
 }
 
 /// A unique name for one run of one process.

@@ -5,15 +5,14 @@ use std::time::Duration;
 
 use quorate_mirror::agent::config::{Fence, GivesUp, Revisions};
 use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason};
-use quorate_mirror::config::{Config, MirrorId};
-use quorate_mirror::switchover::steps;
-use quorate_mirror::verify::verify;
+use quorate_mirror::switchover::steps::{Attempt, Compared};
+use quorate_mirror::verify::verify_sites;
 use quorate_real_etcd::programs::{until, until_within};
 use quorate_real_etcd::{Pair, Side};
 
 use super::agent::{problem, status, until_it_says};
 use super::sites::{NAMES, Sites};
-use super::switch::{access, follows};
+use super::switch::{both_sites, follows, promote};
 use super::{Mirror, alike, held, level, patience};
 use crate::fenced_pair::{File, guarded, may_write};
 
@@ -216,19 +215,9 @@ async fn the_plan_for_a_returned_site_counts_the_keys_that_an_edit_has_added_to_
 async fn an_edit_between_the_promotion_and_the_reversal_deletes_nothing() {
     let (pair, mut file, agent) = with_local_keys().await;
     agent.kill();
-    let (old, new) = (access(&pair.source), access(&pair.target));
-    let sites = steps::BothSides { id: MirrorId::new("default").unwrap(), old, new, back: Config::whole() };
-    let compared = verify(&sites.old, &sites.new, &sites.id).await.unwrap();
-    steps::promote(
-        &sites,
-        &steps::attempt(&sites).await.unwrap(),
-        &compared,
-        compared.target_revision,
-        "b",
-        None,
-    )
-    .await
-    .unwrap();
+    let sites = both_sites(&pair);
+    let compared = Compared::of_all_keys(verify_sites(sites.old.own(), sites.new.own()).await.unwrap());
+    promote(&sites, &Attempt::begin(sites.new.own()).await.unwrap(), &compared).await.unwrap();
     file.change(|config| (config.active, config.ignore) = ("b".to_owned(), Vec::new()));
     let agent = Mirror::by_file(&file.path());
     until("it stops", async || {

@@ -2,22 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Output};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Error, Permission, PutOptions};
 use quorate_mirror::agent::config::{AgentConfig, Fence, Revisions, RunState};
 use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
-use quorate_mirror::client::changes::{Wanted, changes};
+use quorate_mirror::client::changes::{Wanted, read_changes};
 use quorate_mirror::client::connect::{Access, UserName};
 use quorate_mirror::config::{Config, MirrorId};
 use quorate_mirror::keyspace::Span;
-use quorate_mirror::store::checkpoint::{Opening, Scan, SiteRecord};
+use quorate_mirror::store::checkpoint::{Opening, SiteRecord};
+use quorate_mirror::switchover::etcd_site::EtcdSite;
 use quorate_mirror::switchover::fence::{FenceRecord, PermissionKind, RevokedPermission};
 use quorate_mirror::switchover::lost_writes::Lost;
 use quorate_mirror::switchover::permissions::{FenceError, Writers, fence, give_back, holds};
-use quorate_mirror::switchover::steps::Reversal;
+use quorate_mirror::switchover::site::{BothSides, Logins};
+use quorate_mirror::switchover::steps::{Attempt, Cancellation, Compared, Promotion, Reversal, SwitchError};
 use quorate_mirror::switchover::{loss, steps};
-use quorate_mirror::verify::{target_state, verify, verify_changed};
+use quorate_mirror::verify::{TargetState, verify_sites};
 use quorate_real_etcd::programs::until;
 use quorate_real_etcd::{Etcd, Pair, Settings, Side};
 use quorate_support::size::minors;
@@ -231,18 +234,13 @@ async fn a_target_with_five_operations_is_copied_to_and_compared() {
     let file = File::of(&pair);
     let _agent = Mirror::by_file(&file.path());
     level(&pair.source, &pair.target).await;
-    let (id, keyspace) = (MirrorId::new("default").unwrap(), Config::whole().keyspace().unwrap());
-    let target = access(&pair.target);
-    let stands = target_state(&target, &id).await.unwrap();
-    let changed = changes(
-        &access(&pair.source),
-        &id,
-        Wanted { keyspace: &keyspace, side: quorate_mirror::keyspace::Side::Source, since: 1, before: None },
-    )
-    .await
-    .unwrap()
-    .unwrap();
-    assert_eq!(verify_changed(&stands, &target, &id, &changed.events).await.unwrap().counts.equal, 50);
+    let sites = both_sites(&pair);
+    let keyspace = Config::whole().keyspace().unwrap();
+    let target = TargetState::read(sites.new.own()).await.unwrap();
+    let wanted =
+        Wanted { keyspace: &keyspace, side: quorate_mirror::keyspace::Side::Source, since: 1, before: None };
+    let changed = read_changes(sites.old.own(), wanted).await.unwrap().unwrap();
+    assert_eq!(target.verify_changed(&changed.events).await.unwrap().counts.equal, 50);
 }
 
 /// What the target lacks is copied before writers are kept out, not meanwhile.
@@ -282,25 +280,13 @@ async fn keys_that_had_a_lease_expire_also_if_the_switch_did_not_see_to_it() {
     let agent = Mirror::by_file(&file.path());
     level(&pair.source, &pair.target).await;
     agent.kill();
-    let (old, new) = (access(&pair.source), access(&pair.target));
-    let sites = steps::BothSides { id: MirrorId::new("default").unwrap(), old, new, back: Config::whole() };
-    let compared = verify(&sites.old, &sites.new, &sites.id).await.unwrap();
-    let attempt = steps::attempt(&sites).await.unwrap();
-    let term =
-        steps::promote(&sites, &attempt, &compared, compared.target_revision, "b", None).await.unwrap();
-    steps::reverse(
-        &sites,
-        steps::Reversal {
-            from: None,
-            term,
-            to: "b",
-            begins: Scan::new(0),
-            equal_through: 1,
-            sessions: Vec::new(),
-        },
-    )
-    .await
-    .unwrap();
+    let sites = both_sites(&pair);
+    let compared = Compared::of_all_keys(verify_sites(sites.old.own(), sites.new.own()).await.unwrap());
+    let attempt = Attempt::begin(sites.new.own()).await.unwrap();
+    let term = promote(&sites, &attempt, &compared).await.unwrap();
+    steps::reverse(&sites, Reversal { from: None, term, to: "b", is_approved: false, equal_through: 1 })
+        .await
+        .unwrap();
     let seconds = async || {
         let lease = held(&pair.target, "/k/lock").await[&b"/k/lock".to_vec()].lease;
         pair.target.client().await.lease_time_to_live(lease, None).await.unwrap().ttl()
@@ -357,6 +343,21 @@ async fn a_switch_can_be_cancelled_at_every_step() {
     alike(&pair.source, "/k/", &pair.target, "/k/").await;
 }
 
+/// Both sites without a user, for a switch from the source to the target.
+pub(super) fn both_sites(pair: &Pair) -> BothSides {
+    let logins =
+        |side| Logins::new(Rc::new(EtcdSite::new(access(side), MirrorId::new("default").unwrap())), None);
+    BothSides { old: logins(&pair.source), new: logins(&pair.target), back: Config::whole() }
+}
+
+pub(super) async fn promote(
+    sites: &BothSides,
+    attempt: &Attempt,
+    compared: &Compared,
+) -> Result<u64, SwitchError> {
+    steps::promote(sites.new.own(), Promotion { attempt, compared, to: "b", above: None }).await
+}
+
 /// Access to a site without a user.
 pub(super) fn access(side: &Side) -> Access {
     let endpoints = side.endpoints().split(',').map(str::to_owned).collect();
@@ -371,24 +372,19 @@ async fn a_promotion_after_its_cancellation_has_no_effect() {
     let agent = Mirror::by_file(&file.path());
     level(&pair.source, &pair.target).await;
     agent.kill();
-    let id = MirrorId::new("default").unwrap();
-    let (old, new) = (access(&pair.source), access(&pair.target));
-    let sites = steps::BothSides { id, old, new, back: Config::whole() };
-    let compared = verify(&sites.old, &sites.new, &sites.id).await.unwrap();
+    let sites = both_sites(&pair);
+    let compared = Compared::of_all_keys(verify_sites(sites.old.own(), sites.new.own()).await.unwrap());
     let before = own(&pair.target, "site").await;
 
-    let taken_back = steps::attempt(&sites).await.unwrap();
-    assert!(steps::take_back(&sites).await.unwrap());
-    steps::promote(&sites, &taken_back, &compared, compared.target_revision, "b", None).await.unwrap_err();
-    let earlier = steps::attempt(&sites).await.unwrap();
-    let later = steps::attempt(&sites).await.unwrap();
-    steps::promote(&sites, &earlier, &compared, compared.target_revision, "b", None).await.unwrap_err();
+    let taken_back = Attempt::begin(sites.new.own()).await.unwrap();
+    assert_eq!(steps::cancel_attempts(sites.new.own()).await.unwrap(), Cancellation::Done);
+    promote(&sites, &taken_back, &compared).await.unwrap_err();
+    let earlier = Attempt::begin(sites.new.own()).await.unwrap();
+    let later = Attempt::begin(sites.new.own()).await.unwrap();
+    promote(&sites, &earlier, &compared).await.unwrap_err();
     assert_eq!(own(&pair.target, "site").await, before);
-    assert_eq!(
-        steps::promote(&sites, &later, &compared, compared.target_revision, "b", None).await.unwrap(),
-        2
-    );
-    assert!(!steps::take_back(&sites).await.unwrap(), "it was taken back after it was done");
+    assert_eq!(promote(&sites, &later, &compared).await.unwrap(), 2);
+    assert_eq!(steps::cancel_attempts(sites.new.own()).await.unwrap(), Cancellation::TooLate);
     assert_ne!(own(&pair.target, "site").await, before);
 }
 
@@ -400,37 +396,29 @@ async fn the_opening_of_a_site_excludes_a_switch_and_ends_with_its_return() {
     let agent = Mirror::by_file(&file.path());
     level(&pair.source, &pair.target).await;
     agent.kill();
-    let (old, new) = (access(&pair.source), access(&pair.target));
-    let sites = steps::BothSides { id: MirrorId::new("default").unwrap(), old, new, back: Config::whole() };
+    let sites = both_sites(&pair);
     let take_over = async |term| {
         let seen = SiteRecord::parse(&own(&pair.source, "site").await.unwrap()).unwrap();
-        loss::take_over(&sites.old, &sites.id, &seen, Opening { term, above: None }).await.unwrap();
+        loss::take_over(sites.old.own(), &seen, Opening { term, above: None }).await.unwrap();
     };
-    let attempt = steps::attempt(&sites).await.unwrap();
+    let attempt = Attempt::begin(sites.new.own()).await.unwrap();
 
     take_over(3).await;
-    assert!(loss::begin_opening(&sites.old, &sites.id).await.unwrap());
-    let refusal = steps::note_unsent(&sites.old, &sites, &attempt).await.unwrap_err();
+    assert!(loss::begin_opening(sites.old.own()).await.unwrap());
+    let refusal = attempt.write_unsent(&sites).await.unwrap_err();
     assert!(refusal.to_string().contains("is lifting"), "{refusal}");
 
     take_over(5).await;
-    steps::note_unsent(&sites.old, &sites, &attempt).await.unwrap();
-    assert!(!loss::begin_opening(&sites.old, &sites.id).await.unwrap());
-    assert!(steps::is_unsent(&sites.old, &sites.id, &attempt).await.unwrap());
+    attempt.write_unsent(&sites).await.unwrap();
+    assert!(!loss::begin_opening(sites.old.own()).await.unwrap());
+    assert!(attempt.rewrite_unsent(sites.old.own()).await.unwrap());
 
     take_over(7).await;
     for (later_term, opens) in [(6, true), (8, false)] {
-        loss::retire_site(&sites.old, &sites.id, later_term).await.unwrap();
-        assert_eq!(loss::begin_opening(&sites.old, &sites.id).await.unwrap(), opens);
+        loss::retire_site(sites.old.own(), later_term).await.unwrap();
+        assert_eq!(loss::begin_opening(sites.old.own()).await.unwrap(), opens);
     }
-    let reversal = Reversal {
-        from: Some(7),
-        term: 8,
-        to: "b",
-        begins: Scan::new(0),
-        equal_through: 1,
-        sessions: Vec::new(),
-    };
+    let reversal = Reversal { from: Some(7), term: 8, to: "b", is_approved: false, equal_through: 1 };
     steps::reverse(&sites, reversal).await.unwrap();
     assert_eq!(own(&pair.source, "switch").await, None);
 }

@@ -7,12 +7,14 @@ use etcd_client::Client;
 use quorate_mirror::agent::config::Fence;
 use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason};
 use quorate_mirror::config::MirrorId;
+use quorate_mirror::switchover::steps::{Attempt, Compared};
+use quorate_mirror::verify::verify_sites;
 use quorate_real_etcd::programs::until;
 use quorate_real_etcd::{Pair, Side};
 use quorate_support::size::full;
 
 use super::agent::{problem, until_it_says};
-use super::switch::{follows, own};
+use super::switch::{both_sites, follows, own, promote};
 use super::{Mirror, alike, ended, held, level, pass};
 use crate::fenced_pair::{File, guarded};
 
@@ -74,6 +76,32 @@ async fn a_delete_at_the_follower_behind_the_fence_refuses_the_switch() {
     assert!(message.contains("/k/00001"), "{message}");
 }
 
+/// No condition of a transaction can exclude a delete between the last check of the follower and its promotion.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_delete_just_before_the_promotion_is_not_repeated_at_the_old_site() {
+    let with = async |deleted: &str| {
+        let pair = Pair::of("3.6").await;
+        pair.source.etcd.fill("/k/", 20, 10).await;
+        let mut file = File::of(&pair);
+        let agent = Mirror::by_file(&file.path());
+        level(&pair.source, &pair.target).await;
+        agent.kill();
+        let sites = both_sites(&pair);
+        let compared = Compared::of_all_keys(verify_sites(sites.old.own(), sites.new.own()).await.unwrap());
+        let attempt = Attempt::begin(sites.new.own()).await.unwrap();
+        pair.target.client().await.delete(deleted, None).await.unwrap();
+        promote(&sites, &attempt, &compared).await.unwrap();
+        pair.target.client().await.delete("/k/00002", None).await.unwrap();
+        file.change(|config| config.active = "b".to_owned());
+        let agent = Mirror::by_file(&file.path());
+        let has_ended = |said: &AgentStatus| said.problem.is_some() || follows("b")(said);
+        let said = until_it_says(&agent, "how the reverse scan has ended", has_ended).await;
+        println!("{:?}", said.problem);
+        values(&pair.source).await.len()
+    };
+    assert_eq!(tokio::join!(Box::pin(with("/k/00001")), Box::pin(with("/k/absent"))), (20, 19));
+}
+
 /// A third client's put or delete, as etcd has acknowledged it.
 struct Write {
     key: Vec<u8>,
@@ -86,7 +114,9 @@ async fn write_at_random(client: &mut Client, keys: &Values, round: usize) -> Wr
     let attempt = MirrorId::new("default").unwrap().key("switch");
     let mut watch = client.watch(attempt, None).await.unwrap();
     while watch.message().await.unwrap().unwrap().events().is_empty() {}
-    pass(Duration::from_millis(rand::random_range(0..1500))).await;
+    // A switchover takes between some tens and some hundreds of milliseconds.
+    let longest = 1 << rand::random_range(5..10);
+    pass(Duration::from_millis(rand::random_range(0..longest))).await;
     let key = keys.keys().nth(rand::random_range(0..keys.len())).unwrap().clone();
     let value = rand::random::<bool>().then(|| format!("third client {round}").into_bytes());
     // The token is void if permissions have just changed.

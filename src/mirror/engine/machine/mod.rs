@@ -585,7 +585,7 @@ impl Machine {
     }
 
     /// Whether the machine has read or written a checkpoint.
-    pub(crate) fn has_checkpoint(&self) -> bool {
+    pub fn has_checkpoint(&self) -> bool {
         self.stored.is_some()
     }
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use etcd_client::{Client, Compare, CompareOp, Error, Txn, TxnOp};
+use etcd_client::{Client, Error};
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::error::{EtcdError, classify};
 
@@ -14,8 +14,9 @@ use super::listing::{
     AttachedKeys, LeaseInfo, MAX_CONCURRENT_REQUESTS, describe_all, list_ids, read_lease_details,
 };
 use super::queues::queue_of;
-use crate::client::target::{HOLDING_SECONDS, with_deadline};
+use crate::client::target::{HOLDING_SECONDS, to_etcd_txn, with_deadline};
 use crate::config::MirrorId;
+use crate::engine::transaction::{Guard, Lease, Node, Transaction};
 use crate::keyspace::{Keyspace, Side};
 
 /// Name of the key with the list.
@@ -59,12 +60,12 @@ pub(crate) async fn list_sessions(
 }
 
 /// The operation that stores a list; an empty one is deleted.
-pub(crate) fn store_op(id: &MirrorId, leases: &[i64]) -> TxnOp {
+pub(crate) fn store_op(id: &MirrorId, leases: &[i64]) -> Node {
     if leases.is_empty() {
-        return TxnOp::delete(id.key(LIST), None);
+        return Node::Delete(id.key(LIST));
     }
     // Numbers can always be written as JSON.
-    TxnOp::put(id.key(LIST), serde_json::to_vec(leases).unwrap_or_default(), None)
+    Node::Put { key: id.key(LIST), value: serde_json::to_vec(leases).unwrap_or_default(), lease: Lease::None }
 }
 
 /// Revokes the listed leases of a follower that are empty, and returns whether the list is finished.
@@ -89,11 +90,12 @@ pub(crate) async fn revoke_empty(
     waiting.extend(unfinished.into_iter().flatten());
     // A list of leases in use shrinks slowly, and each version of it would stay in etcd's history.
     if waiting.len() * 2 <= listed.len() {
-        let unchanged = Compare::mod_revision(id.key(LIST), CompareOp::Equal, stored.mod_revision());
-        with_deadline(
-            follower.kv_client().txn(Txn::new().when([unchanged]).and_then([store_op(id, &waiting)])),
-        )
-        .await?;
+        let shortened = Transaction {
+            when: vec![Guard::Modified(id.key(LIST), stored.mod_revision())],
+            then: vec![store_op(id, &waiting)],
+            otherwise: Vec::new(),
+        };
+        with_deadline(follower.kv_client().txn(to_etcd_txn(shortened, id.holding_leases()))).await?;
     }
     Ok(waiting.is_empty())
 }
