@@ -147,7 +147,7 @@ impl<'a> TargetState<'a> {
     /// have written since.
     pub async fn read(site: &'a dyn Site) -> Result<Self, VerifyError> {
         let own = site.read_own_keys().await?;
-        let Some(stored) = own.checkpoint else {
+        let Some(stored) = &own.checkpoint else {
             return Err(VerifyError(format!(
                 "the target has no checkpoint of the mirror {:?}",
                 site.id().as_str()
@@ -161,8 +161,9 @@ impl<'a> TargetState<'a> {
                 checkpoint.position.phase()
             )));
         };
-        let keyspace = checkpoint.config.keyspace().map_err(|problem| VerifyError(problem.to_string()))?;
-        Ok(Self { site, revision, target_revision: own.revision, keyspace, config: checkpoint.config })
+        let config = own.config_of(&checkpoint).map_err(|problem| VerifyError(problem.to_string()))?;
+        let keyspace = config.keyspace().map_err(|problem| VerifyError(problem.to_string()))?;
+        Ok(Self { site, revision, target_revision: own.revision, keyspace, config })
     }
 
     /// Compares only the keys of these changes of the source, up to the revision of the checkpoint. All others were found equal

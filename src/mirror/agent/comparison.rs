@@ -7,6 +7,7 @@ use super::run::COMPARISON_RETRY_PAUSE;
 use super::status::Problem;
 use super::switchover::Switchover;
 use crate::client::changes::{Changes, Wanted, name_keys, read_changes};
+use crate::engine::plan::describe;
 use crate::engine::resync::Counts;
 use crate::keyspace::{Keyspace, Side};
 use crate::run::Report;
@@ -166,7 +167,7 @@ impl Switchover<'_> {
     async fn require_untouched_follower(&self, since: i64) -> Result<Option<i64>, Problem> {
         let wanted = Wanted { keyspace: &self.keyspace, side: Side::Target, since, before: None };
         let changes = self.pair.new.as_either(async |new| read_changes(new, wanted).await);
- let Some(changes) = changes.await? else { return Ok(None) };
+        let Some(changes) = changes.await? else { return Ok(None) };
         if changes.events.is_empty() {
             return Ok(Some(changes.through + 1));
         }
@@ -182,9 +183,16 @@ impl Switchover<'_> {
 fn is_copied(report: &Report, last: i64) -> Result<bool, Problem> {
     if let Some(view) = report.view.as_ref().filter(|view| view.exact) {
         if view.foreign.writes > 0 {
-            let keys = name_keys(view.foreign.keys.iter().map(Vec::as_slice), 0);
+            let keys = view.foreign.keys.join(", ");
             return Err(refusal_problem(format!(
                 "another client has written to mirrored keys of the follower, among them {keys}; stop it, and request a resync"
+            )));
+        }
+        if let Some(plan) = report.waiting_plan() {
+            return Err(refusal_problem(format!(
+                "the plan {} waits for approval; it would {}",
+                plan.hash,
+                describe(plan)
             )));
         }
         if view.revision >= last {

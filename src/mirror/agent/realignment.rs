@@ -88,15 +88,16 @@ impl Agent {
         }
         let mut is_fenced = false;
         // The plan is checked again behind the fence, because a write may have come before it.
-        let lost = loop {
-            let (lost, counts) = plan_for_approval(&pair, other, term, Baseline::None).await?;
-            if !self.check_approval(old, &lost, counts) {
+        let plan = loop {
+            let plan = plan_for_approval(&pair, other, term, Baseline::None).await?;
+            if !self.check_approval(old, &plan) {
                 let gives_up = self.state().known.situation(old).failover(other);
-                let problem = mismatch_problem(old, own_records, other_records, &lost, gives_up.as_ref());
-                return Ok(Some(Unapproved { problem, revision: lost.revision }));
+                let problem =
+                    mismatch_problem(old, own_records, other_records, &plan.lost, gives_up.as_ref());
+                return Ok(Some(Unapproved { problem, revision: plan.lost.revision }));
             }
             if is_fenced {
-                break lost;
+                break plan;
             }
             self.begin_anew(other, site);
             self.step(Step::Fence);
@@ -113,7 +114,7 @@ impl Agent {
         }
         // The other agent may have lifted the fence meanwhile, if its file still names its own site.
         keep_writers_out(old, &pair.old, other).await?;
-        if describe_late_writes(old, &pair, lost.revision).await.is_some() {
+        if describe_late_writes(old, &pair, plan.lost.revision).await.is_some() {
             return Err(refusal_problem(format!(
                 "Clients may have written to {other} since the plan was made, so it is not carried out. Stop them, and \
                  approve the next plan."
@@ -124,9 +125,8 @@ impl Agent {
         // The result does not matter here: the records say what is left to do.
         drop(admit_writers(old, &pair).await);
         let from = other_records.map(Records::term);
-        reverse(&pair, Reversal { from, term, to: site, is_approved: true, equal_through: lost.revision })
-            .await?;
-        self.finish(Some(describe_loss(&lost, site)));
+        reverse(&pair, Reversal { from, term, to: site, basis: plan.approved() }).await?;
+        self.finish(Some(describe_loss(&plan.lost, site)));
         Ok(None)
     }
 }

@@ -19,7 +19,7 @@ use crate::engine::assembler::WatchEvent;
 use crate::engine::resync::Counts;
 use crate::switchover::loss;
 use crate::switchover::lost_writes::Lost;
-use crate::switchover::returned_site::{Baseline, plan_for_approval};
+use crate::switchover::returned_site::{Baseline, Plan, plan_for_approval};
 use crate::switchover::site::BothSides;
 use crate::switchover::steps::{Reversal, SwitchError, confirm_promotion, find_put_since, reverse};
 use crate::text::shown;
@@ -126,9 +126,9 @@ impl Agent {
     }
 
     /// Whether the file approves this plan. Stores the plan in the status if it does not, and clears it if it does.
-    pub(super) fn check_approval(&self, config: &AgentConfig, lost: &Lost, counts: Counts) -> bool {
+    pub(super) fn check_approval(&self, config: &AgentConfig, Plan { lost, counts, .. }: &Plan) -> bool {
         let is_approved = config.requests.resync.as_ref() == Some(&lost.hash);
-        let Counts { missing: adds, differing: overwrites, extra: deletes, .. } = counts;
+        let Counts { missing: adds, differing: overwrites, extra: deletes, .. } = *counts;
         let plan = WaitingPlan { hash: lost.hash.clone(), adds, overwrites, deletes, keys: Vec::new() };
         self.state().known.plan = if is_approved { None } else { Some(plan) };
         is_approved
@@ -149,22 +149,19 @@ impl Agent {
         let_expire(old, &pair).await;
 
         self.step(Step::List);
-        let (found, counts) = plan_for_approval(&pair, &old.active, term, Baseline::Checkpoint).await?;
-        if !self.check_approval(old, &found, counts) {
+        let plan = plan_for_approval(&pair, &old.active, term, Baseline::Checkpoint).await?;
+        let found = &plan.lost;
+        if !self.check_approval(old, &plan) {
             return Ok(Some(Unapproved {
-                problem: returned_site_problem(old, &found, to),
+                problem: returned_site_problem(old, found, to),
                 revision: found.revision,
             }));
         }
 
         self.step(Step::Reverse);
         let late = describe_late_writes(old, &pair, found.revision).await;
-        reverse(
-            &pair,
-            Reversal { from: listed_term, term, to, is_approved: true, equal_through: found.revision },
-        )
-        .await?;
-        let description = describe_lost(&found, to);
+        reverse(&pair, Reversal { from: listed_term, term, to, basis: plan.approved() }).await?;
+        let description = describe_lost(found, to);
         self.finish(Some(late.map_or(description.clone(), |late| format!("{description}. {late}"))));
         Ok(None)
     }
@@ -182,9 +179,9 @@ pub(super) async fn reverse_after_switchover(
     pair: &BothSides,
     term: u64,
 ) -> Result<(), SwitchError> {
-    let equal_through = pair.new.as_either(async |new| confirm_promotion(new).await).await?;
+    let basis = pair.new.as_either(async |new| confirm_promotion(new).await).await?;
     let to = old.other(&old.active);
-    reverse(pair, Reversal { from: term.checked_sub(1), term, to, is_approved: false, equal_through }).await
+    reverse(pair, Reversal { from: term.checked_sub(1), term, to, basis }).await
 }
 
 /// What a user must know before a returned site may follow.

@@ -3,16 +3,15 @@
 
 use std::cmp::Ordering;
 
-use quorate_etcd::ClusterId;
-
 use super::lost_writes::{Lost, Search};
 use super::site::BothSides;
-use super::steps::{SwitchError, new_epoch, parse_site_record};
-use crate::config::{Config, InitialSyncPolicy};
+use super::steps::{Basis, SwitchError, new_epoch, parse_site_record};
+use crate::config::Config;
 use crate::engine::machine::OwnKeys;
 use crate::engine::resync::Counts;
 use crate::keyspace::{OWN_KEYS, Side, Span};
-use crate::store::checkpoint::{Checkpoint, Position, Scan, SourceIdentity};
+use crate::store::checkpoint::{Checkpoint, Position, Scan};
+use crate::store::saved::MAX_SAVED_BYTES;
 use crate::verify::{AtRevision, PairReader};
 
 /// What a list of changes starts from.
@@ -24,6 +23,22 @@ pub(crate) enum Baseline {
     None,
 }
 
+/// What happens to the old site if it follows the new one.
+pub(crate) struct Plan {
+    pub(crate) lost: Lost,
+    /// What the reverse mirror would write.
+    pub(crate) counts: Counts,
+    /// Whether the values that it would discard are few enough to be saved.
+    pub(crate) saves: bool,
+}
+
+impl Plan {
+    /// What the reverse mirror may do once this plan is approved.
+    pub(crate) fn approved(&self) -> Basis {
+        Basis::Approved { listed_through: self.lost.revision, saves: self.saves }
+    }
+}
+
 /// Makes a [`survey`] for a plan that a user is to approve. The list is stored at the new site.
 ///
 /// The hash also depends on a random token that is stored there. A restore of that site removes the token, and so voids the
@@ -33,7 +48,7 @@ pub(crate) async fn plan_for_approval(
     site: &str,
     term: u64,
     baseline: Baseline,
-) -> Result<(Lost, Counts), SwitchError> {
+) -> Result<Plan, SwitchError> {
     let new = pair.new.own();
     let stored = new.read_own_key("plan").await?.and_then(|stored| String::from_utf8(stored.value).ok());
     let token = match stored {
@@ -44,9 +59,9 @@ pub(crate) async fn plan_for_approval(
             token
         }
     };
-    let (lost, counts) = survey(pair, site, term, baseline, &token).await?;
-    new.write(vec![new.put_op("lost", lost.text())]).await?;
-    Ok((lost, counts))
+    let plan = survey(pair, site, term, baseline, &token).await?;
+    new.write(vec![new.put_op("lost", plan.lost.text())]).await?;
+    Ok(plan)
 }
 
 /// Lists the changes of `site`, the old site of `pair`, that the new site, promoted in `term`, never received, and
@@ -57,16 +72,17 @@ async fn survey(
     term: u64,
     baseline: Baseline,
     token: &str,
-) -> Result<(Lost, Counts), SwitchError> {
+) -> Result<Plan, SwitchError> {
     let (old, new) = tokio::try_join!(pair.old.own().read_own_keys(), pair.new.own().read_own_keys())?;
     // The reverse mirror will copy the keys of the current configuration, whichever the checkpoint has.
     let config = pair.back.reversed();
     let keyspace = config.keyspace()?;
     let diverged = if baseline == Baseline::Checkpoint { divergence_point(&old, &new) } else { None };
-    let (checkpoint, promoted) = diverged.unwrap_or_else(|| (nothing_copied(&config), 0));
-    let scope = serde_json::json!([token, old.cluster, new.cluster, checkpoint.config, config]).to_string();
+    let Divergence { position, copied, promoted } = diverged.unwrap_or_else(|| nothing_copied(&config));
+    let scope = serde_json::json!([token, old.cluster, new.cluster, copied, config]).to_string();
     let begun = Lost { term, site: site.to_owned(), revision: old.revision, ..Lost::default() };
-    let mut search = Search::new(&keyspace, &checkpoint, promoted, begun).for_plan(config.leases, &scope);
+    let mut search =
+        Search::new(&keyspace, &position, &copied, promoted, begun).for_plan(config.leases, &scope);
     let source = AtRevision { site: pair.old.own(), revision: old.revision };
     let target = AtRevision { site: pair.new.own(), revision: new.revision };
     let reader = PairReader::new(source, target, config, keyspace.clone());
@@ -81,43 +97,47 @@ async fn survey(
             None => break,
         }
     }
-    Ok(search.end())
+    let saves = search.discarded_bytes <= MAX_SAVED_BYTES;
+    let (lost, counts) = search.end();
+    Ok(Plan { lost, counts, saves })
 }
 
-/// Where the sites diverged: a checkpoint of what the new site has of the old one, and the new site's revision at that time. The
-/// site that was promoted last has recorded both. `None` if neither has followed the other, or if the old site was restored since.
-fn divergence_point(old: &OwnKeys, new: &OwnKeys) -> Option<(Checkpoint, i64)> {
+/// Where the sites diverged.
+struct Divergence {
+    /// What the new site has of the old one.
+    position: Position,
+    /// The keys that were copied, with the old site as the source.
+    copied: Config,
+    /// The new site's revision at that time.
+    promoted: i64,
+}
+
+/// The divergence that the site which was promoted last has recorded. `None` if neither site has followed the other, or if the old
+/// site was restored since.
+fn divergence_point(old: &OwnKeys, new: &OwnKeys) -> Option<Divergence> {
     let record = |own: &OwnKeys| parse_site_record(own.site.as_ref()?).ok();
     let recorded = |own: &OwnKeys| {
-        Some((Checkpoint::parse(&own.checkpoint.as_ref()?.value).ok()?, own.owner.as_ref()?.modified))
+        let checkpoint = Checkpoint::parse(&own.checkpoint.as_ref()?.value).ok()?;
+        Some((own.config_of(&checkpoint).ok()?, checkpoint, own.owner.as_ref()?.modified))
     };
     match record(new)?.promoted_in().cmp(&record(old)?.promoted_in()) {
         Ordering::Greater => {
-            let (checkpoint, promoted) = recorded(new)?;
-            let is_same_history =
-                checkpoint.source.cluster.0 == old.cluster && checkpoint.position.revision() <= old.revision;
-            is_same_history.then_some((checkpoint, promoted))
+            let (copied, Checkpoint { position, source, .. }, promoted) = recorded(new)?;
+            let is_same_history = source.cluster.0 == old.cluster && position.revision() <= old.revision;
+            is_same_history.then_some(Divergence { position, copied, promoted })
         }
         Ordering::Less => {
-            let (checkpoint, revision) = recorded(old)?;
+            let (config, checkpoint, revision) = recorded(old)?;
             let position = Position::Stream { revision, offset: 0 };
-            let reversed = Checkpoint { position, ..nothing_copied(&checkpoint.config.reversed()) };
-            Some((reversed, checkpoint.position.whole()))
+            Some(Divergence { position, copied: config.reversed(), promoted: checkpoint.position.whole() })
         }
         Ordering::Equal => None,
     }
 }
 
-/// A checkpoint by which every difference is listed.
-fn nothing_copied(config: &Config) -> Checkpoint {
-    Checkpoint {
-        counter: 0,
-        position: Position::First(Scan::new(0)),
-        source: SourceIdentity { cluster: ClusterId(0), term: 0, applied: 0 },
-        config: config.clone(),
-        policy: InitialSyncPolicy::default(),
-        checked_through: 0,
-    }
+/// A divergence by which every difference is listed.
+fn nothing_copied(config: &Config) -> Divergence {
+    Divergence { position: Position::First(Scan::new(0)), copied: config.clone(), promoted: 0 }
 }
 
 /// Whether the new site has a key that the mirror would copy, or one that it ignores.

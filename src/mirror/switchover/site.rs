@@ -10,7 +10,8 @@ use futures::stream::LocalBoxStream;
 use super::permissions::{FenceError, Removed, Writers};
 pub use crate::client::error::RequestError;
 pub use crate::client::keys::Keys;
-use crate::config::{Config, MirrorId, claims_key};
+use crate::client::target::{own_key_names, own_keys_of};
+use crate::config::{Config, MirrorId};
 use crate::engine::assembler::Response;
 use crate::engine::machine::OwnKeys;
 use crate::engine::resync::{Page, PageEntry};
@@ -82,12 +83,7 @@ pub trait Site {
 impl dyn Site + '_ {
     /// Reads the keys that say who owns the site, and how far it is copied.
     pub async fn read_own_keys(&self) -> Result<OwnKeys, RequestError> {
-        let id = self.id();
-        let names = vec![id.key("owner"), id.key("checkpoint"), id.key("site"), claims_key()];
-        let Keys { cluster, revision, values } = self.read(names).await?;
-        let mut values = values.into_iter();
-        let mut next = || values.next().flatten();
-        Ok(OwnKeys { cluster, revision, owner: next(), checkpoint: next(), site: next(), claims: next() })
+        Ok(own_keys_of(self.read(own_key_names(self.id())).await?))
     }
 
     pub(crate) async fn read_own_key(&self, name: &str) -> Result<Option<OwnKey>, RequestError> {
@@ -154,7 +150,10 @@ impl Logins {
     }
 
     /// Makes requests that root may always make, and the mirror's own user often: as root, and if that fails as the own user.
-    pub(crate) async fn as_either<T, E>(&self, requests: impl AsyncFn(&dyn Site) -> Result<T, E>) -> Result<T, E> {
+    pub(crate) async fn as_either<T, E>(
+        &self,
+        requests: impl AsyncFn(&dyn Site) -> Result<T, E>,
+    ) -> Result<T, E> {
         match Box::pin(requests(self.strongest())).await {
             Err(_) if self.root.is_some() => Box::pin(requests(self.own())).await,
             result => result,

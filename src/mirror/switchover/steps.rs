@@ -20,7 +20,7 @@
 //! - **Invariant (S7), no other client's write is promoted unseen:** after the comparison of all keys, the follower's history is
 //!   read up to a mark, and any other client's change of a mirrored key refuses the switchover. etcd cannot make Promote depend
 //!   on "no key was deleted", so the revisions between the mark and the promotion are read afterwards, before a compaction. Unless
-//!   they are free of such changes, the reverse mirror owns no key of the old site.
+//!   they are free of such changes, the reverse mirror discards no value of the old site without approval.
 //! - **Invariant (S3), nothing is overwritten early:** the old site is written to only after its own key `site` says
 //!   that it follows in the new term. That key is written in one transaction with the checkpoint from which the reverse
 //!   mirror begins.
@@ -41,8 +41,8 @@
 //!   promotion, or that an approved plan has counted under the same configuration. Other keys stop it, as after any edit.
 //!
 //! The reverse mirror begins with a scan of both sites: nearly all keys are equal and are not written. The scan makes
-//! the old site equal to the new one where a manual fence let writes through, and where leases of the old site have
-//! expired since.
+//! the old site equal to the new one where leases of the old site have expired since. Values that a manual fence has let
+//! through stay until a user approves a plan.
 
 use std::time::Duration;
 
@@ -53,11 +53,13 @@ use super::site::{BothSides, RequestError, Site};
 use crate::client::changes::{Wanted, read_changes};
 use crate::config::{InitialSyncPolicy, LeasePolicy};
 use crate::engine::machine::OwnKeys;
-use crate::engine::transaction::{OwnKey, Transaction};
+use crate::engine::transaction::{Node, OwnKey, Transaction};
 use crate::keyspace::{Fate, InvalidKeyspace, Side};
 use crate::store::checkpoint::{
     Area, Checkpoint, Opening, Owner, Position, Role, Scan, SiteRecord, SiteRole,
 };
+use crate::store::configs::StoredConfig;
+use crate::store::ledger::{Approval, Covers, Ledger};
 use crate::verify::VerifyResult;
 
 /// How long a cancellation may take, with all its attempts.
@@ -265,37 +267,67 @@ fn is_as_compared(checkpoint: &OwnKey, compared: &VerifyResult) -> bool {
 }
 
 /// Checks the revisions between a switchover's last check of the follower and its promotion (S7), and records if they are clean.
-/// Returns the revision of the old site up to which its keys are known to have equal copies; 0 if another client has changed the
-/// new site, or may have.
-pub async fn confirm_promotion(new: &dyn Site) -> Result<i64, SwitchError> {
+pub async fn confirm_promotion(new: &dyn Site) -> Result<Basis, SwitchError> {
     let own = new.read_own_keys().await?;
-    let (Some(site), Some(owner), Some(checkpoint)) = (own.site, own.owner, own.checkpoint) else {
-        return Ok(0);
+    let (Some(site), Some(owner), Some(checkpoint)) = (&own.site, &own.owner, stored_checkpoint(&own)) else {
+        return Ok(Basis::Unconfirmed);
     };
-    let Ok(checkpoint) = Checkpoint::parse(&checkpoint.value) else { return Ok(0) };
-    let compared = checkpoint.position.whole();
-    let record = parse_site_record(&site)?;
+    let compared = Basis::Compared(checkpoint.position.whole());
+    let record = parse_site_record(site)?;
     let Some(since) = record.unchecked_after.filter(|since| since + 1 != owner.modified) else {
         return Ok(compared);
     };
-    let keyspace = checkpoint.config.keyspace()?;
+    let Ok(config) = own.config_of(&checkpoint) else { return Ok(Basis::Unconfirmed) };
+    let keyspace = config.keyspace()?;
     let wanted = Wanted { keyspace: &keyspace, side: Side::Target, since, before: Some(owner.modified) };
     let Some(changes) = read_changes(new, wanted).await? else {
         tracing::warn!(
             "it is not known whether other clients wrote to the new site just before its promotion"
         );
-        return Ok(0);
+        return Ok(Basis::Unconfirmed);
     };
     if !changes.events.is_empty() {
         tracing::warn!(
             "another client changed the new site just before its promotion: {}",
             changes.named_keys()
         );
-        return Ok(0);
+        return Ok(Basis::Unconfirmed);
     }
     let checked = SiteRecord { unchecked_after: None, ..record };
-    new.write_if(vec![new.has_value("site", site.value)], vec![new.put_op("site", checked.text())]).await?;
+    new.write_if(vec![new.has_value("site", site.value.clone())], vec![new.put_op("site", checked.text())])
+        .await?;
     Ok(compared)
+}
+
+/// Which values of the old site the reverse mirror may discard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Basis {
+    /// Those up to this revision of the old site, at which the new site had equal copies.
+    Compared(i64),
+    /// None: another client has changed the new site just before its promotion, or may have.
+    Unconfirmed,
+    /// Those that an approved plan has counted, among all keys of the current configuration.
+    Approved {
+        /// The revision at which the old site was read.
+        listed_through: i64,
+        /// Whether they are saved first.
+        saves: bool,
+    },
+}
+
+impl Basis {
+    /// The ledger of the old site, which is at `revision`, for the scan with this number.
+    fn ledger(self, revision: i64, scan: u64) -> Ledger {
+        match self {
+            Self::Compared(compared) => Ledger::for_reversal(compared, compared, None),
+            Self::Unconfirmed => Ledger::for_reversal(0, revision, None),
+            Self::Approved { listed_through, saves } => {
+                // Also older values are saved: another client may have deleted their copies before a failover.
+                let approval = Approval { scan, through: listed_through, covers: Covers::All, saves };
+                Ledger::for_reversal(0, listed_through, Some(approval))
+            }
+        }
+    }
 }
 
 /// How the old site becomes the follower.
@@ -307,16 +339,14 @@ pub struct Reversal<'a> {
     pub term: u64,
     /// Name of the new site.
     pub to: &'a str,
-    /// Whether a user has approved a plan, which has counted all keys of the current configuration.
-    pub is_approved: bool,
-    /// Revision of the old site up to which its keys have equal copies, or were listed for the approval; 0 if that is unknown.
-    pub equal_through: i64,
+    pub basis: Basis,
 }
 
 /// Makes the old site follow the new one, and notes which of its leases are to be [revoked](sessions). With an approval the old
 /// site may also be a follower of an earlier term.
 pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), SwitchError> {
-    let Reversal { from, term, to, is_approved, equal_through } = reversal;
+    let Reversal { from, term, to, basis } = reversal;
+    let is_approved = matches!(basis, Basis::Approved { .. });
     let old = pair.old.own();
     let sessions = pair.old.strongest().list_sessions(&pair.keyspace()?).await?;
     let (own, promoted) = tokio::try_join!(biased; old.read_own_keys(), pair.new.own().read_own_keys())?;
@@ -340,29 +370,35 @@ pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), Swi
         ..SiteRecord::new(term, SiteRole::Follower, head.identity.cluster.to_string(), to.to_owned())
     };
     let counter = stored_checkpoint(&own).map_or(0, |checkpoint| checkpoint.counter) + 1;
-    let owned = if equal_through > 0 { overwritable_areas(pair, &promoted, is_approved) } else { Vec::new() };
+    let owned = overwritable_areas(pair, &promoted, is_approved);
+    let ledger = basis.ledger(own.revision, counter);
     let checkpoint = Checkpoint {
         counter,
         position: Position::Resync(Scan { owned, approved: is_approved, ..Scan::new(counter) }),
         source: head.identity,
-        config: pair.back.clone(),
+        last_change: None,
+        // The agent at that site may still have format 5.
+        config: StoredConfig::Inline(pair.back.clone()),
         policy: InitialSyncPolicy::default(),
-        // The switchover's own writes there do not count as another client's.
-        checked_through: 0,
+        checked_through: ledger.checked_through,
     };
     let when = vec![
         old.has_value("site", site.value.clone()),
         old.is_unwritten("owner", own.owner.as_ref()),
         old.is_unwritten("checkpoint", own.checkpoint.as_ref()),
     ];
-    let then = vec![
+    let changes = [
         old.put_op("site", next.text()),
+        old.put_op("ledger", ledger.text()),
         old.put_op("owner", new_owner(Role::Agent)),
         old.put_op("checkpoint", checkpoint.text()),
         // At a follower this key would request a switchover in the other direction.
         old.delete_op("switch"),
         sessions::store_op(pair.id(), &sessions),
     ];
+    // Three nested pairs fit the lowest `--max-txn-ops` that a mirror supports, which is 5.
+    let nested = |pair: &[Node]| Node::Nested(Transaction { then: pair.to_vec(), ..Transaction::default() });
+    let then = changes.chunks(2).map(nested).collect();
     require(
         old.write_if(when, then).await?,
         "the mirror's keys on the former active side have changed meanwhile",
@@ -372,9 +408,9 @@ pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), Swi
 /// The keys of the old site that the reverse mirror may overwrite and delete: those that an approved plan has counted, or else
 /// those that were compared before the promotion. The file may have been edited since, and then select others.
 fn overwritable_areas(pair: &BothSides, promoted: &OwnKeys, is_approved: bool) -> Vec<Area> {
-    let compared = || stored_checkpoint(promoted).map(|last| last.config.reversed());
+    let compared = || Some(promoted.config_of(&stored_checkpoint(promoted)?).ok()?.reversed());
     let config = if is_approved { Some(pair.back.clone()) } else { compared() };
-    config.map(|config| Area { config, below: None }).into_iter().collect()
+    config.map(|config| Area { config: StoredConfig::Inline(config), below: None }).into_iter().collect()
 }
 
 fn stored_checkpoint(own: &OwnKeys) -> Option<Checkpoint> {

@@ -12,13 +12,15 @@ use quorate_mirror::client::changes::{Wanted, read_changes};
 use quorate_mirror::client::connect::{Access, UserName};
 use quorate_mirror::config::{Config, MirrorId};
 use quorate_mirror::keyspace::Span;
-use quorate_mirror::store::checkpoint::{Opening, SiteRecord};
+use quorate_mirror::store::checkpoint::{Opening, SiteRecord, SiteRole};
 use quorate_mirror::switchover::etcd_site::EtcdSite;
 use quorate_mirror::switchover::fence::{FenceRecord, PermissionKind, RevokedPermission};
 use quorate_mirror::switchover::lost_writes::Lost;
 use quorate_mirror::switchover::permissions::{FenceError, Writers, fence, give_back, holds};
 use quorate_mirror::switchover::site::{BothSides, Logins};
-use quorate_mirror::switchover::steps::{Attempt, Cancellation, Compared, Promotion, Reversal, SwitchError};
+use quorate_mirror::switchover::steps::{
+    Attempt, Basis, Cancellation, Compared, Promotion, Reversal, SwitchError,
+};
 use quorate_mirror::switchover::{loss, steps};
 use quorate_mirror::verify::{TargetState, verify_sites};
 use quorate_real_etcd::programs::until;
@@ -284,9 +286,7 @@ async fn keys_that_had_a_lease_expire_also_if_the_switch_did_not_see_to_it() {
     let compared = Compared::of_all_keys(verify_sites(sites.old.own(), sites.new.own()).await.unwrap());
     let attempt = Attempt::begin(sites.new.own()).await.unwrap();
     let term = promote(&sites, &attempt, &compared).await.unwrap();
-    steps::reverse(&sites, Reversal { from: None, term, to: "b", is_approved: false, equal_through: 1 })
-        .await
-        .unwrap();
+    steps::reverse(&sites, Reversal { from: None, term, to: "b", basis: Basis::Unconfirmed }).await.unwrap();
     let seconds = async || {
         let lease = held(&pair.target, "/k/lock").await[&b"/k/lock".to_vec()].lease;
         pair.target.client().await.lease_time_to_live(lease, None).await.unwrap().ttl()
@@ -418,7 +418,7 @@ async fn the_opening_of_a_site_excludes_a_switch_and_ends_with_its_return() {
         loss::retire_site(sites.old.own(), later_term).await.unwrap();
         assert_eq!(loss::begin_opening(sites.old.own()).await.unwrap(), opens);
     }
-    let reversal = Reversal { from: Some(7), term: 8, to: "b", is_approved: false, equal_through: 1 };
+    let reversal = Reversal { from: Some(7), term: 8, to: "b", basis: Basis::Unconfirmed };
     steps::reverse(&sites, reversal).await.unwrap();
     assert_eq!(own(&pair.source, "switch").await, None);
 }
@@ -764,6 +764,9 @@ async fn time_switches(revisions: Revisions, (current, old): (usize, usize)) {
         file.change(|config| name.clone_into(&mut config.active));
         let acknowledged = application.denied().await;
         let begun = Instant::now();
+        // The first follower has no fence, and a write to it would refuse the switch.
+        let is_active = |site: Vec<u8>| SiteRecord::parse(&site).unwrap().role == SiteRole::Active;
+        until("it is promoted", async || own(to, "site").await.is_some_and(is_active)).await;
         until("writers are let in", async || may_write(to, "/k/let in").await).await;
         let said = until_it_says(&agent, "that it is switched", follows(name)).await;
         let switch = said.switch.unwrap();

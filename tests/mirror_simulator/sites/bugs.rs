@@ -5,6 +5,7 @@ use quorate_mirror::agent::config::AgentConfig;
 use quorate_mirror::agent::engine_settings::run_request;
 use quorate_mirror::engine::transaction::{Node, Outcome, Transaction, TxnAnswer};
 use quorate_mirror::store::checkpoint::Checkpoint;
+use quorate_mirror::store::configs::StoredConfig;
 use quorate_mirror::switchover::site::Keys;
 
 use super::site::Request;
@@ -63,7 +64,12 @@ impl Bug {
     }
 
     /// The part of a transaction that reaches a site.
-    pub(super) fn change_transaction(self, request: Request, mut transaction: Transaction, site: &Data) -> Transaction {
+    pub(super) fn change_transaction(
+        self,
+        request: Request,
+        mut transaction: Transaction,
+        site: &Data,
+    ) -> Transaction {
         if self == Self::KeepsTerm && request == Request::TakeOver && site.is_active() {
             transaction.then.retain(|node| !matches!(node, Node::Put { key, .. } if *key == own_key("site")));
         }
@@ -77,8 +83,13 @@ impl Bug {
         }
         let place = keys.iter().position(|key| *key == own_key("checkpoint"));
         if let Some(stored) = place.and_then(|place| read.values[place].as_mut()) {
-            let config = run_request(&file.with_active(file.other(&file.active)), false).unwrap().settings.config;
-            stored.value = Checkpoint { config, ..Checkpoint::parse(&stored.value).unwrap() }.text();
+            let config =
+                run_request(&file.with_active(file.other(&file.active)), false).unwrap().settings.config;
+            stored.value = Checkpoint {
+                config: StoredConfig::Inline(config),
+                ..Checkpoint::parse(&stored.value).unwrap()
+            }
+            .text();
         }
     }
 
@@ -86,7 +97,9 @@ impl Bug {
     pub(super) fn read_revision(self, revision: i64, site: &Data) -> i64 {
         let checkpoint = site.etcd.stored(&own_key("checkpoint"));
         match checkpoint {
-            Some(stored) if self == Self::ReadsAtCheckpoint && !site.is_active() => stored.modified.min(revision),
+            Some(stored) if self == Self::ReadsAtCheckpoint && !site.is_active() => {
+                stored.modified.min(revision)
+            }
             Some(_) | None => revision,
         }
     }

@@ -9,12 +9,12 @@ use futures::stream::{FuturesUnordered, LocalBoxStream};
 use futures::{FutureExt, StreamExt};
 use quorate_mirror::agent::environment::Environment;
 use quorate_mirror::client::connect::Access;
-use quorate_mirror::config::{MirrorId, claims_key};
+use quorate_mirror::config::MirrorId;
 use quorate_mirror::engine::machine::{
-    Command, Event, GapCheck, Machine, Mode, OwnKeys, RunSettings, SeenSite, SourceSample,
+    Command, Event, GapCheck, Machine, Mode, RunSettings, SeenSite, SourceSample,
 };
 use quorate_mirror::engine::transaction::{Guard, Lease, Node, Transaction};
-use quorate_mirror::keyspace::{Fate, InvalidKeyspace, Keyspace, Side};
+use quorate_mirror::keyspace::{InvalidKeyspace, Keyspace, Side};
 use quorate_mirror::run::{Ended, RunRequest, SharedReport};
 use quorate_mirror::stop::Stop;
 use quorate_mirror::store::checkpoint::Claims;
@@ -46,7 +46,11 @@ impl Environment for Simulated {
         Rc::new(self.simulated_site(&access, id))
     }
 
-    fn run_engine(&self, request: RunRequest, report: SharedReport) -> LocalBoxFuture<'_, Result<Ended, InvalidKeyspace>> {
+    fn run_engine(
+        &self,
+        request: RunRequest,
+        report: SharedReport,
+    ) -> LocalBoxFuture<'_, Result<Ended, InvalidKeyspace>> {
         Box::pin(async move {
             let RunRequest { mut settings, source, target, .. } = request;
             loop {
@@ -61,7 +65,11 @@ impl Environment for Simulated {
                     wants_progress: Rc::default(),
                 };
                 let (stop, saw_checkpoint) = run.run_to_stop(settings.clone(), &report).await;
-                self.world.get().note(format!("the engine at {} stops: {}", NAMES[self.agent], stop.reason()));
+                self.world.get().note(format!(
+                    "the engine at {} stops: {}",
+                    NAMES[self.agent],
+                    stop.reason()
+                ));
                 report.read().stopped = (stop != Stop::Done).then(|| stop.clone());
                 if stop.is_final() || settings.mode != Mode::Follow {
                     return Ok(Ended::Stopped(stop));
@@ -114,7 +122,8 @@ impl Run {
     }
 
     fn ask_source(&mut self, answer: Reply<'static, Event>) {
-        self.source_requests.push(answer.map(|answer| answer.unwrap_or(Event::SourceDisconnected)).boxed_local());
+        self.source_requests
+            .push(answer.map(|answer| answer.unwrap_or(Event::SourceDisconnected)).boxed_local());
     }
 
     fn ask_target(&mut self, answer: Reply<'static, Event>, if_unanswered: Event) {
@@ -124,11 +133,17 @@ impl Run {
     fn execute(&mut self, command: Command, machine: &Machine) {
         match command {
             Command::ReadOwnKeys => {
-                self.ask_target(self.target.look(Request::Poll, |etcd| Event::OwnKeys(own_keys(etcd))), Event::TargetNoAnswer);
+                self.ask_target(
+                    self.target.look(Request::Poll, |etcd| Event::OwnKeys(etcd.own_keys())),
+                    Event::TargetNoAnswer,
+                );
             }
             Command::Commit(transaction) => {
                 let answer = self.target.commit(Request::Copy, transaction);
-                self.ask_target(Box::pin(async { answer.await.map(Event::Committed) }), Event::TargetNoAnswer);
+                self.ask_target(
+                    Box::pin(async { answer.await.map(Event::Committed) }),
+                    Event::TargetNoAnswer,
+                );
             }
             Command::ReadTarget(number, span, keys) => {
                 let owner = machine.page_owner();
@@ -141,14 +156,16 @@ impl Run {
                 self.ask_target(page, Event::TargetPageLost(number));
             }
             Command::CountTarget => {
-                let count = self.target.look(Request::Poll, |etcd| Event::TargetCount(etcd.keys.len() as u64));
+                let count =
+                    self.target.look(Request::Poll, |etcd| Event::TargetCount(etcd.keys.len() as u64));
                 self.ask_target(count, Event::TargetNoAnswer);
             }
             Command::CheckGap { number, from, through } => {
                 let keyspace = self.keyspace.clone();
                 let is_blind = self.target.world.get().bug.hides_foreign_writes();
                 let gap = self.target.look(Request::Poll, move |etcd| {
-                    let gap = if is_blind { GapCheck::default() } else { check_gap(etcd, &keyspace, from, through) };
+                    let gap =
+                        if is_blind { GapCheck::default() } else { etcd.check_gap(&keyspace, from, through) };
                     Event::GapChecked(number, gap)
                 });
                 self.ask_target(gap, Event::GapCheckLost(number));
@@ -161,13 +178,21 @@ impl Run {
                 self.ask_source(self.source.look(Request::Poll, |etcd| Event::Sample(sample(etcd))));
             }
             Command::ReadSource(number, span, keys) => {
-                self.ask_source(self.source.look(Request::Poll, move |etcd| Event::SourcePage(number, etcd.range(&span, keys))));
+                self.ask_source(
+                    self.source
+                        .look(Request::Poll, move |etcd| Event::SourcePage(number, etcd.range(&span, keys))),
+                );
             }
             Command::Watch { number, from, .. } => {
-                let answers = self.source.watch_answers(vec![self.keyspace.hull(Side::Source)], from, self.wants_progress.clone());
+                let answers = self.source.watch_answers(
+                    vec![self.keyspace.hull(Side::Source)],
+                    from,
+                    self.wants_progress.clone(),
+                );
                 let events = answers.scan(false, move |has_ended, answer| {
                     let had_ended = std::mem::replace(has_ended, answer.is_err());
-                    let event = answer.map_or(Event::WatchEnded(number), |answer| Event::WatchAnswer(number, answer));
+                    let event =
+                        answer.map_or(Event::WatchEnded(number), |answer| Event::WatchAnswer(number, answer));
                     std::future::ready((!had_ended).then_some(event))
                 });
                 self.watch = events.chain(futures::stream::pending()).boxed_local();
@@ -179,22 +204,15 @@ impl Run {
             Command::WriteSiteKey(value) => {
                 let when = vec![Guard::Created(own_key("site"), 0)];
                 let then = vec![Node::Put { key: own_key("site"), value, lease: Lease::None }];
-                let answer = self.source.commit(Request::OtherWrite, Transaction { when, then, otherwise: Vec::new() });
+                let answer = self
+                    .source
+                    .commit(Request::OtherWrite, Transaction { when, then, otherwise: Vec::new() });
                 self.ask_source(Box::pin(async { answer.await.map(|_| Event::SiteKeyWritten) }));
             }
-            Command::GrantHoldingLease | Command::Lease(_) | Command::Stop(_) => unreachable!("no key has a lease"),
+            Command::GrantHoldingLease | Command::Lease(_) | Command::Stop(_) => {
+                unreachable!("no key has a lease")
+            }
         }
-    }
-}
-
-fn own_keys(etcd: &Etcd) -> OwnKeys {
-    OwnKeys {
-        cluster: etcd.identity.cluster.0,
-        revision: etcd.revision,
-        owner: etcd.stored(&own_key("owner")),
-        checkpoint: etcd.stored(&own_key("checkpoint")),
-        site: etcd.stored(&own_key("site")),
-        claims: etcd.stored(&claims_key()),
     }
 }
 
@@ -206,24 +224,4 @@ fn sample(etcd: &Etcd) -> SourceSample {
         claims: Some(Claims::new()),
         version: "3.6.16".to_owned(),
     }
-}
-
-/// Mirrored keys that changed without a checkpoint.
-fn check_gap(etcd: &Etcd, keyspace: &Keyspace, from: i64, through: i64) -> GapCheck {
-    if from - 1 < etcd.compacted {
-        return GapCheck { unknown: true, compacted: etcd.compacted, ..GapCheck::default() };
-    }
-    let checkpoint = own_key("checkpoint");
-    let mut gap = GapCheck::default();
-    for (revision, changes) in (from..=through).zip(etcd.history.iter().skip(usize::try_from(from).unwrap())) {
-        if changes.iter().any(|change| change.key == checkpoint) {
-            continue;
-        }
-        for change in changes.iter().filter(|change| matches!(keyspace.of_target(&change.key), Fate::Mirrored(_))) {
-            gap.writes += 1;
-            gap.first.get_or_insert(revision);
-            gap.keys.push(change.key.clone());
-        }
-    }
-    gap
 }

@@ -141,7 +141,9 @@ impl World {
     /// A delete of a missing key changes nothing.
     fn has_changed(&self, write: &Write) -> bool {
         let history = &self.data(write.site).etcd.history;
-        history.get(usize::try_from(write.revision).unwrap()).is_some_and(|changes| changes.contains(&write.change))
+        history
+            .get(usize::try_from(write.revision).unwrap())
+            .is_some_and(|changes| changes.contains(&write.change))
     }
 
     /// An agent sends the transaction of a failover.

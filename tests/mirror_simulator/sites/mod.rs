@@ -41,7 +41,8 @@ struct Outcome {
 
 /// Starts both agents, waits for the first sync, and then runs `story`.
 fn simulate(seed: u64, bug: Bug, story: impl AsyncFnOnce(&Shared)) -> Outcome {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     LocalSet::new().block_on(&runtime, async {
         let shared = Shared::new(World::new(seed, bug));
         if seed % 4 >= 2 {
@@ -113,7 +114,7 @@ fn history(seed: u64) -> Outcome {
             let mut world = shared.get();
             world.has_faults = true;
             world.has_writers = world.chance(0.7);
-            world.has_careless_user = world.chance(0.5) && std::env::var_os("TMP_CARELESS").is_some();
+            world.has_careless_user = world.chance(0.5);
         }
         for _ in 0..ACTIONS {
             let pause = {
@@ -148,7 +149,11 @@ fn no_history_of_two_agents_breaks_an_invariant() {
         let Outcome { seen, journal, violation } = history(seed);
         total.lock().unwrap().add(&seen);
         let Some(violation) = violation else { return begun.elapsed() > end };
-        if std::env::var_os("TMP_ALL").is_some() { println!("seed {seed}: {violation}"); std::fs::write(format!("/work/tmp/hc_j/{seed}"), journal.join("\n")).unwrap(); return false; }
+        if std::env::var_os("TMP_ALL").is_some() {
+            println!("seed {seed}: {violation}");
+            std::fs::write(format!("/work/tmp/hc_j/{seed}"), journal.join("\n")).unwrap();
+            return false;
+        }
         *found.lock().unwrap() = Some(format!("seed {seed}: {violation}\n{}", journal.join("\n")));
         true
     });

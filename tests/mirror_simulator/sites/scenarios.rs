@@ -7,10 +7,10 @@ use std::time::Duration;
 use quorate_mirror::agent::status::ProblemReason;
 
 use super::bugs::Bug;
+use super::simulate;
 use super::site::Request;
 use super::users::settle;
 use super::world::{Hold, Shared, World, own_key};
-use super::simulate;
 use crate::etcd::Change;
 
 const NORTH: usize = 0;
@@ -70,7 +70,8 @@ impl Shared {
     }
 
     async fn until_term(&self, site: usize, term: u64) {
-        self.until("the term", |world| world.data(site).record().is_some_and(|record| record.term == term)).await;
+        self.until("the term", |world| world.data(site).record().is_some_and(|record| record.term == term))
+            .await;
     }
 }
 
@@ -300,7 +301,10 @@ fn a_foreign_write_that_is_reported_refuses_the_switch() {
         pair.get().delete(SOUTH, "/k/stray");
         let has = |reason| {
             move |world: &World| {
-                world.status(SOUTH).and_then(|status| status.problem).is_some_and(|problem| problem.reason == reason)
+                world
+                    .status(SOUTH)
+                    .and_then(|status| status.problem)
+                    .is_some_and(|problem| problem.reason == reason)
             }
         };
         pair.until("foreign writes", has(ProblemReason::ForeignWrites)).await;

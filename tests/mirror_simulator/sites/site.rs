@@ -55,9 +55,12 @@ pub(super) enum Request {
 
 impl Request {
     fn of(transaction: &Transaction) -> Self {
-        let puts = |name| touches(transaction, &|node| matches!(node, Node::Put { key, .. } if *key == own_key(name)));
+        let puts = |name| {
+            touches(transaction, &|node| matches!(node, Node::Put { key, .. } if *key == own_key(name)))
+        };
         let deletes = |name| touches(transaction, &|node| *node == Node::Delete(own_key(name)));
-        let compares_fence = |guard: &Guard| matches!(guard, Guard::Modified(key, _) if *key == own_key("fence"));
+        let compares_fence =
+            |guard: &Guard| matches!(guard, Guard::Modified(key, _) if *key == own_key("fence"));
         let is_nested = matches!(transaction.then.as_slice(), [Node::Nested(_)]);
         match () {
             () if puts("site") && puts("checkpoint") => Self::Reverse,
@@ -133,7 +136,14 @@ impl World {
         if self.chance(chance / 2.0) {
             self.write_to_follower();
         }
-        let faults = [Fault::Stall, Fault::FailBeforeEffect, Fault::FailAfterEffect, Fault::Late, Fault::Crash, Fault::Cut];
+        let faults = [
+            Fault::Stall,
+            Fault::FailBeforeEffect,
+            Fault::FailAfterEffect,
+            Fault::Late,
+            Fault::Crash,
+            Fault::Cut,
+        ];
         let choices = if request == Request::Poll { 2 } else { faults.len() };
         let fault = self.chance(chance).then(|| faults[self.below(choices)])?;
         self.note(format!("{} at {}: {request:?} meets {fault:?}", NAMES[agent], NAMES[site]));
@@ -162,7 +172,8 @@ impl World {
             return answer;
         }
         data.is_raised = data.is_active() && (data.is_raised || !rises);
-        let changes = data.etcd.history.last().unwrap().iter().map(describe_change).collect::<Vec<_>>().join(" ");
+        let changes =
+            data.etcd.history.last().unwrap().iter().map(describe_change).collect::<Vec<_>>().join(" ");
         self.note(format!("{} at {}: {request:?} {}: {changes}", NAMES[agent], NAMES[site], answer.revision));
         self.judge_transaction(agent, site, request, &before);
         self.changed.notify_waiters();
@@ -237,7 +248,11 @@ impl SimulatedSite {
     }
 
     /// Reads the model of the site.
-    pub(super) fn look<T: 'static>(&self, request: Request, look: impl FnOnce(&Etcd) -> T + 'static) -> Reply<'static, T> {
+    pub(super) fn look<T: 'static>(
+        &self,
+        request: Request,
+        look: impl FnOnce(&Etcd) -> T + 'static,
+    ) -> Reply<'static, T> {
         let site = self.site;
         self.send(request, move |world| Ok(look(&world.data(site).etcd)))
     }
@@ -256,7 +271,12 @@ impl SimulatedSite {
     }
 
     /// The answers of a watch. Each time `wants_progress` is set, it reports its progress once it has caught up.
-    pub(super) fn watch_answers(&self, spans: Vec<Span>, from: i64, wants_progress: Rc<Cell<bool>>) -> WatchAnswers {
+    pub(super) fn watch_answers(
+        &self,
+        spans: Vec<Span>,
+        from: i64,
+        wants_progress: Rc<Cell<bool>>,
+    ) -> WatchAnswers {
         let restores = self.world.get().places[self.site].restores;
         let watch = Watch { site: self.clone(), spans, next: from, created: 0, restores, wants_progress };
         let answers = futures::stream::unfold(watch, async |mut watch| {
@@ -302,7 +322,8 @@ impl SimulatedSite {
 
     /// Revision of the key `fence`; 0 without one.
     async fn read_fence(&self) -> Result<i64, FenceError> {
-        let read = self.look(Request::Read, |etcd| etcd.stored(&own_key("fence")).map_or(0, |stored| stored.modified));
+        let read = self
+            .look(Request::Read, |etcd| etcd.stored(&own_key("fence")).map_or(0, |stored| stored.modified));
         read.await.map_err(fence_error)
     }
 }
@@ -387,7 +408,9 @@ impl Watch {
         }
         let mut events = Vec::new();
         for revision in self.next..=etcd.revision {
-            for Change { key, value, lease } in self.spans.iter().flat_map(|span| etcd.changes(revision, span)) {
+            for Change { key, value, lease } in
+                self.spans.iter().flat_map(|span| etcd.changes(revision, span))
+            {
                 events.push(WatchEvent { revision, change: KeyChange { key, value, lease } });
             }
         }
@@ -496,13 +519,19 @@ impl Site for SimulatedSite {
         Box::pin(async move {
             let record = FenceRecord::default();
             if self.read_fence().await? == 0 {
-                require_fence(self.change_fence(Guard::Modified(own_key("fence"), 0), put_fence(record.text())).await?)?;
+                require_fence(
+                    self.change_fence(Guard::Modified(own_key("fence"), 0), put_fence(record.text())).await?,
+                )?;
             }
             let removed = self.send(Request::RemovePermissions, move |world| {
                 let data = &mut world.places[site].data;
                 data.is_closed |= data.etcd.stored(&own_key("fence")).is_some();
                 if let Some(stored) = data.etcd.stored(&own_key("fence")) {
-                    data.etcd.write(vec![Change { key: own_key("fence"), value: Some(stored.value), lease: 0 }]);
+                    data.etcd.write(vec![Change {
+                        key: own_key("fence"),
+                        value: Some(stored.value),
+                        lease: 0,
+                    }]);
                     world.note(format!("{} is closed", NAMES[site]));
                 }
                 Ok(())

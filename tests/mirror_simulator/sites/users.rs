@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_mirror::agent::config::{ActiveSite, GivesUp};
 use quorate_mirror::agent::run::Agent;
-use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason};
+use quorate_mirror::agent::status::{AgentPhase, AgentStatus};
 use quorate_mirror::run::SharedReport;
 use tokio::time::{Instant, sleep};
 
@@ -92,10 +92,15 @@ impl World {
         if self.places[side].file.requests.resync.as_ref() == Some(&plan.hash) {
             return;
         }
-        self.note(format!("a user approves at {}: {:?}", NAMES[side], status.problem.map(|problem| problem.reason)));
+        self.note(format!(
+            "a user approves at {}: {:?}",
+            NAMES[side],
+            status.problem.map(|problem| problem.reason)
+        ));
         // The plan of an engine is about the agent's own site, and that of a return or a realignment about the other one.
         let is_of_engine = self.data(1 - side).is_active() && !self.data(side).is_active();
-        let is_of_engine = is_of_engine && (self.data(side).follows(self.data(1 - side)) || self.data(side).record().is_none());
+        let is_of_engine = is_of_engine
+            && (self.data(side).follows(self.data(1 - side)) || self.data(side).record().is_none());
         self.agree_to_lose(side, if is_of_engine { side } else { 1 - side });
         self.places[side].file.requests.resync = Some(plan.hash);
     }
@@ -104,7 +109,8 @@ impl World {
     pub(super) fn give_up(&mut self, remaining: usize) {
         let is_wrong = self.has_faults && self.chance(0.2);
         let term = self.data(remaining).record().map_or(1, |record| record.term) + u64::from(is_wrong);
-        let guess = GivesUp { site: NAMES[1 - remaining].to_owned(), term, attempt: 1, unfinished_scan: true };
+        let guess =
+            GivesUp { site: NAMES[1 - remaining].to_owned(), term, attempt: 1, unfinished_scan: true };
         let offered = self.status(remaining).and_then(|status| status.failover);
         self.commit(remaining, Some(offered.unwrap_or(guess)));
     }
@@ -125,7 +131,10 @@ impl World {
                 return named(other);
             }
             if self.data(unrecorded).values().next().is_none() {
-                return Commit { active: other, gives_up: self.status(other).and_then(|status| status.failover) };
+                return Commit {
+                    active: other,
+                    gives_up: self.status(other).and_then(|status| status.failover),
+                };
             }
             return named(unrecorded);
         };
@@ -155,23 +164,19 @@ impl World {
         mirrored(0).eq(mirrored(1))
     }
 
-    /// Does what the follower's status advises if it has no plan.
+    /// Requests a resync of a follower that another client has changed, unless a plan waits.
     fn remedy(&mut self, follower: usize) {
-        let Some(status) = self.status(follower).filter(|status| status.plan.is_none()) else { return };
-        if status.problem.is_some_and(|problem| problem.reason == ProblemReason::TargetDiffers) {
-            self.note(format!("a user lets {} be overwritten", NAMES[follower]));
-            self.agree_to_lose(follower, follower);
-            let file = &mut self.places[follower].file;
-            file.overwrite = true;
-            file.prune = true;
-        } else if status.phase == AgentPhase::Streaming && !self.are_equal() {
+        let is_streaming =
+            |status: AgentStatus| status.plan.is_none() && status.phase == AgentPhase::Streaming;
+        if self.status(follower).is_some_and(is_streaming) && !self.are_equal() {
             self.request_resync(follower);
         }
     }
 
     fn describe_status(&mut self) {
         for side in 0..2 {
-            let status = self.status(side).map(|status| (status.phase, status.active, status.term, status.problem));
+            let status =
+                self.status(side).map(|status| (status.phase, status.active, status.term, status.problem));
             self.note(format!("{} says {status:?}", NAMES[side]));
         }
     }

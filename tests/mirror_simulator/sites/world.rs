@@ -262,7 +262,8 @@ impl World {
 
     /// A user whom no fence keeps out puts or deletes a key at the follower.
     pub(super) fn write_to_follower(&mut self) {
-        let is_follower = |place: &Place| place.is_up && place.data.record().is_some() && !place.data.is_active();
+        let is_follower =
+            |place: &Place| place.is_up && place.data.record().is_some() && !place.data.is_active();
         if let Some(site) = self.places.iter().position(is_follower).filter(|_| self.has_careless_user) {
             self.judge.seen.foreign_writes += 1;
             self.change_any_key(site, 0.5);
@@ -332,7 +333,12 @@ impl World {
         if data.record().is_none() && self.data(1 - site).record().is_none() {
             return;
         }
-        self.note(format!("{} is restored to revision {} with {:?}", NAMES[site], data.etcd.revision, data.record()));
+        self.note(format!(
+            "{} is restored to revision {} with {:?}",
+            NAMES[site],
+            data.etcd.revision,
+            data.record()
+        ));
         let place = &mut self.places[site];
         place.restores += 1;
         data.etcd.identity.applied = FIRST_APPLIED_INDEX - (place.restores << 20);
