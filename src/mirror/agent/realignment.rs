@@ -9,13 +9,13 @@ use super::opening::admit_writers;
 use super::problems::refusal_problem;
 use super::progress::Step;
 use super::report::describe_approval;
-use super::reversal::{Unapproved, describe_late_writes, first_names};
+use super::reversal::{Unapproved, describe_late_writes, describe_saving, first_names};
 use super::run::{Agent, RunOutcome};
 use super::status::{Problem, ProblemReason};
 use super::withdraw::keep_writers_out;
 use crate::config::{LeasePolicy, MirrorId};
 use crate::switchover::lost_writes::Lost;
-use crate::switchover::returned_site::{Baseline, has_keys, plan_for_approval};
+use crate::switchover::returned_site::{Baseline, Plan, has_keys, plan_for_approval};
 use crate::switchover::steps::{Reversal, reverse};
 use crate::switchover::{loss, revisions};
 
@@ -92,8 +92,7 @@ impl Agent {
             let plan = plan_for_approval(&pair, other, term, Baseline::None).await?;
             if !self.check_approval(old, &plan) {
                 let gives_up = self.state().known.situation(old).failover(other);
-                let problem =
-                    mismatch_problem(old, own_records, other_records, &plan.lost, gives_up.as_ref());
+                let problem = mismatch_problem(old, own_records, other_records, &plan, gives_up.as_ref());
                 return Ok(Some(Unapproved { problem, revision: plan.lost.revision }));
             }
             if is_fenced {
@@ -136,7 +135,7 @@ fn mismatch_problem(
     old: &AgentConfig,
     own: Option<&Records>,
     other_records: Option<&Records>,
-    lost: &Lost,
+    plan: &Plan,
     gives_up: Option<&GivesUp>,
 ) -> Problem {
     let other = &old.active;
@@ -154,11 +153,12 @@ fn mismatch_problem(
     let message = format!(
         "The sites' records do not fit, as after a restore: {site} {}, and {other} {}. Nothing is copied. If {site} \
          becomes the source, {}. To keep the data of {other} instead, set active: {other}{and_give_up}. \
-         To let {site} overwrite it: {}.",
+         To let {site} overwrite it: {}. {}.",
         role(own),
         role(other_records),
-        describe_loss(lost, site),
-        describe_approval(old)
+        describe_loss(&plan.lost, site),
+        describe_approval(old),
+        describe_saving(plan)
     );
     Problem { reason: ProblemReason::SourceRewound, message }
 }

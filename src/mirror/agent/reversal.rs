@@ -129,7 +129,8 @@ impl Agent {
     pub(super) fn check_approval(&self, config: &AgentConfig, Plan { lost, counts, .. }: &Plan) -> bool {
         let is_approved = config.requests.resync.as_ref() == Some(&lost.hash);
         let Counts { missing: adds, differing: overwrites, extra: deletes, .. } = *counts;
-        let plan = WaitingPlan { hash: lost.hash.clone(), adds, overwrites, deletes, keys: Vec::new() };
+        let keys = first_keys(lost).into_iter().map(str::to_owned).collect();
+        let plan = WaitingPlan { hash: lost.hash.clone(), adds, overwrites, deletes, keys };
         self.state().known.plan = if is_approved { None } else { Some(plan) };
         is_approved
     }
@@ -153,7 +154,7 @@ impl Agent {
         let found = &plan.lost;
         if !self.check_approval(old, &plan) {
             return Ok(Some(Unapproved {
-                problem: returned_site_problem(old, found, to),
+                problem: returned_site_problem(old, &plan, to),
                 revision: found.revision,
             }));
         }
@@ -185,21 +186,38 @@ pub(super) async fn reverse_after_switchover(
 }
 
 /// What a user must know before a returned site may follow.
-fn returned_site_problem(config: &AgentConfig, lost: &Lost, to: &str) -> Problem {
+fn returned_site_problem(config: &AgentConfig, plan: &Plan, to: &str) -> Problem {
+    let lost = &plan.lost;
     let site = &lost.site;
     let message = format!(
         "{site} has returned after {to} was promoted without it. {}. Nothing is copied. Save the data that you need \
-         from {site}; then let {to} overwrite it: {}.",
+         from {site}; then let {to} overwrite it: {}. {}.",
         describe_lost(lost, to),
-        describe_approval(config)
+        describe_approval(config),
+        describe_saving(plan)
     );
     Problem { reason: ProblemReason::SiteReturned, message }
 }
 
-/// The first keys of a list of lost writes, in parentheses; empty if the list has none.
-pub(super) fn first_names(Lost { puts, deletes, .. }: &Lost) -> String {
+/// The first keys of a list of lost writes.
+fn first_keys(Lost { puts, deletes, .. }: &Lost) -> Vec<&str> {
     let names = puts.iter().map(|put| put.key.as_str()).chain(deletes.iter().map(String::as_str));
-    let names: Vec<&str> = names.take(MAX_NAMED_KEYS).collect();
+    names.take(MAX_NAMED_KEYS).collect()
+}
+
+/// What an approval does with the values that it discards.
+pub(super) fn describe_saving(plan: &Plan) -> String {
+    let site = &plan.lost.site;
+    if plan.saves {
+        format!("An approval saves the old values at {site}, and quorate mirror lost prints them")
+    } else {
+        format!("The old values are too large to be saved, so back up {site} before you approve")
+    }
+}
+
+/// The first keys of a list of lost writes, in parentheses; empty if the list has none.
+pub(super) fn first_names(lost: &Lost) -> String {
+    let names = first_keys(lost);
     if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) }
 }
 

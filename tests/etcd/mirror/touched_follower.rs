@@ -94,7 +94,7 @@ async fn a_delete_just_before_the_promotion_is_not_repeated_at_the_old_site() {
         pair.target.client().await.delete("/k/00002", None).await.unwrap();
         file.change(|config| config.active = "b".to_owned());
         let agent = Mirror::by_file(&file.path());
-        let has_ended = |said: &AgentStatus| said.problem.is_some() || follows("b")(said);
+        let has_ended = |said: &AgentStatus| said.plan.is_some() || follows("b")(said);
         let said = until_it_says(&agent, "how the reverse scan has ended", has_ended).await;
         println!("{:?}", said.problem);
         values(&pair.source).await.len()
@@ -172,7 +172,7 @@ async fn no_switchover_loses_a_value_while_a_third_client_writes_to_the_follower
             *outcomes.entry("equal").or_default() += 1;
             continue;
         }
-        // A write just before the promotion stops the reverse mirror instead.
+        // A write just before the promotion leaves a plan at the old site instead.
         let said = until_it_says(&agent, "what is wrong", |said| said.problem.is_some()).await;
         let message = said.problem.unwrap().message;
         let name = String::from_utf8(write.key.clone()).unwrap();
@@ -182,8 +182,7 @@ async fn no_switchover_loses_a_value_while_a_third_client_writes_to_the_follower
         );
         assert_eq!(values(old).await, before, "{message}");
         assert_eq!(values(new).await.get(&write.key), write.value.as_ref(), "{message}");
-        *outcomes.entry(if is_switched { "stopped after the promotion" } else { "refused" }).or_default() +=
-            1;
+        *outcomes.entry(if is_switched { "kept after the promotion" } else { "refused" }).or_default() += 1;
 
         new.etcd.put(name, before[&write.key].clone()).await;
         let request = Some(format!("round {round}"));
