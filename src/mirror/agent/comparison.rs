@@ -182,17 +182,17 @@ impl Switchover<'_> {
 /// writers must not wait for that.
 fn is_copied(report: &Report, last: i64) -> Result<bool, Problem> {
     if let Some(view) = report.view.as_ref().filter(|view| view.exact) {
+        if let Some(plan) = report.waiting_plan() {
+            return Err(refusal_problem(format!(
+                "the plan {} for the follower waits for approval, and would {}",
+                plan.hash,
+                describe(plan)
+            )));
+        }
         if view.foreign.writes > 0 {
             let keys = view.foreign.keys.join(", ");
             return Err(refusal_problem(format!(
                 "another client has written to mirrored keys of the follower, among them {keys}; stop it, and request a resync"
-            )));
-        }
-        if let Some(plan) = report.waiting_plan() {
-            return Err(refusal_problem(format!(
-                "the plan {} waits for approval; it would {}",
-                plan.hash,
-                describe(plan)
             )));
         }
         if view.revision >= last {

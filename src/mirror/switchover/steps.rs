@@ -49,7 +49,7 @@ use std::time::Duration;
 use futures::TryStreamExt;
 
 use super::leases::sessions;
-use super::site::{BothSides, RequestError, Site};
+use super::site::{BothSides, Head, RequestError, Site};
 use crate::client::changes::{Wanted, read_changes};
 use crate::config::{InitialSyncPolicy, LeasePolicy};
 use crate::engine::machine::OwnKeys;
@@ -304,7 +304,7 @@ pub async fn confirm_promotion(new: &dyn Site) -> Result<Basis, SwitchError> {
 pub enum Basis {
     /// Those up to this revision of the old site, at which the new site had equal copies.
     Compared(i64),
-    /// None: another client has changed the new site just before its promotion, or may have.
+    /// None: another client has changed the new site just before its promotion, or may have; or the old site was restored.
     Unconfirmed,
     /// Those that an approved plan has counted, among all keys of the current configuration.
     Approved {
@@ -364,7 +364,9 @@ pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), Swi
             before.term
         )));
     }
-    let head = pair.new.own().head().await?;
+    let (old_head, head) = tokio::try_join!(old.head(), pair.new.own().head())?;
+    let basis =
+        if is_approved || has_compared_history(old_head, &promoted) { basis } else { Basis::Unconfirmed };
     let next = SiteRecord {
         peer_revision: Some(head.revision),
         ..SiteRecord::new(term, SiteRole::Follower, head.identity.cluster.to_string(), to.to_owned())
@@ -403,6 +405,16 @@ pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), Swi
         old.write_if(when, then).await?,
         "the mirror's keys on the former active side have changed meanwhile",
     )
+}
+
+/// Whether the old site still has the history that the promoted one was compared with. After a restore it gives the same revisions
+/// to other writes.
+fn has_compared_history(old: Head, promoted: &OwnKeys) -> bool {
+    stored_checkpoint(promoted).is_some_and(|Checkpoint { source, position, .. }| {
+        // A site that reports its status only to root gives 0.
+        let has_applied = old.identity.applied == 0 || old.identity.applied >= source.applied;
+        old.identity.cluster == source.cluster && old.revision >= position.revision() && has_applied
+    })
 }
 
 /// The keys of the old site that the reverse mirror may overwrite and delete: those that an approved plan has counted, or else

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_mirror::agent::config::GivesUp;
 use quorate_mirror::agent::status::AgentStatus;
-use quorate_mirror::keyspace::OWN_KEYS;
+use quorate_mirror::keyspace::{OWN_KEYS, SAVED_KEYS};
 
 use super::site::Request;
 use super::world::{NAMES, World, index};
@@ -87,6 +87,14 @@ impl World {
         self.data(site).etcd.keys.get(key).is_some_and(|stored| stored.bytes == value)
     }
 
+    fn is_saved(&self, site: usize, value: &[u8]) -> bool {
+        self.data(site)
+            .etcd
+            .keys
+            .iter()
+            .any(|(key, stored)| key.starts_with(SAVED_KEYS) && stored.bytes == value)
+    }
+
     /// Whether a write to an active site has replaced this value: a later one, or one that had not reached the follower yet.
     fn is_replaced(&self, key: &[u8], value: &[u8]) -> bool {
         let writes = &self.judge.writes;
@@ -107,10 +115,14 @@ impl World {
         for (key, old) in before.iter().filter(|(key, _)| !key.starts_with(OWN_KEYS)) {
             let value = old.bytes.as_slice();
             let is_kept = (0..2).any(|site| self.has_value(site, key, value));
-            if !is_kept && !self.judge.approved.contains(value) && !self.is_replaced(key, value) {
+            let is_approved = || self.judge.approved.contains(value) && self.is_saved(site, value);
+            if !is_kept && !is_approved() && !self.is_replaced(key, value) {
                 let rule = if is_local(key) { "R2" } else { "P4" };
-                let (key, value) = (key.escape_ascii(), value.escape_ascii());
-                self.violate(&format!("{rule}: {key}={value} is gone from both sites without approval"));
+                let key = key.escape_ascii();
+                let value = value.escape_ascii();
+                self.violate(&format!(
+                    "{rule}: {key}={value} is gone from both sites without an approval that saves it"
+                ));
             }
         }
         if request == Request::Promote {

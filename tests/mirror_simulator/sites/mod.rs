@@ -3,7 +3,7 @@
 //!
 //! The agents run their own duties, steps and comparisons (`site`), with the real machine as their engine (`engine`). Each request
 //! can meet a fault. `judge` checks the invariants; above all, no acknowledged value disappears from both sites, unless a write
-//! at the active site has replaced it or a user has approved that.
+//! at the active site has replaced it or a user has approved a plan that saves it.
 //!
 //! To repeat one seed with its journal: `QUORATE_MIRROR_SEED=17 cargo test --test mirror_simulator sites::no_history`.
 

@@ -324,3 +324,20 @@ fn a_change_of_active_that_arrives_as_a_switch_ends_is_carried_out() {
         pair.until_term(NORTH, 3).await;
     });
 }
+
+/// The restored site gives the revisions that were compared to new writes.
+#[test]
+fn an_old_site_that_is_restored_before_it_follows_keeps_its_new_writes() {
+    check_without_bug(async |pair| {
+        let backup = pair.get().data(NORTH).clone();
+        for _ in 0..10 {
+            pair.get().put(NORTH, "/k/1");
+        }
+        pair.ask_for_switch(SOUTH);
+        pair.hold(SOUTH, Request::Reverse).await;
+        pair.get().restore(NORTH, backup);
+        pair.get().put(NORTH, "/k/after the restore");
+        pair.release(SOUTH);
+        pass(20).await;
+    });
+}
