@@ -212,18 +212,25 @@ pub(crate) async fn count_keys(client: &Client, span: Span) -> Result<u64, Error
 
 /// Reads the mirror's own keys at one revision.
 pub async fn read_own(client: &Client, id: &MirrorId) -> Result<OwnKeys, Error> {
-    let keys = [
+    read_keys(&client.kv_client(), &own_key_names(id)).await.map(own_keys_of)
+}
+
+pub(crate) fn own_key_names(id: &MirrorId) -> Vec<Vec<u8>> {
+    vec![
         id.key("owner"),
         id.key("checkpoint"),
         id.key("site"),
         claims_key(),
         id.key("configs"),
         id.key("ledger"),
-    ];
-    let Keys { cluster, revision, values } = read_keys(&client.kv_client(), &keys).await?;
+    ]
+}
+
+/// Names the result of a read of [`own_key_names`].
+pub(crate) fn own_keys_of(Keys { cluster, revision, values }: Keys) -> OwnKeys {
     let mut values = values.into_iter();
     let mut next = || values.next().flatten();
-    Ok(OwnKeys {
+    OwnKeys {
         cluster,
         revision,
         owner: next(),
@@ -232,7 +239,7 @@ pub async fn read_own(client: &Client, id: &MirrorId) -> Result<OwnKeys, Error> 
         claims: next(),
         configs: next(),
         ledger: next(),
-    })
+    }
 }
 
 /// The event for a request without an answer.
@@ -269,7 +276,7 @@ fn to_refusal(problem: &RequestError) -> Option<Refusal> {
     refusals.into_iter().find(|(error, _)| problem.is(*error)).map(|(_, refusal)| refusal)
 }
 
-fn to_etcd_txn(transaction: Transaction, holding: HoldingLeases) -> Txn {
+pub(crate) fn to_etcd_txn(transaction: Transaction, holding: HoldingLeases) -> Txn {
     let Transaction { when, then, otherwise } = transaction;
     let ops = |nodes: Vec<Node>| nodes.into_iter().map(|node| to_etcd_op(node, holding)).collect::<Vec<_>>();
     let mut txn = Txn::new();

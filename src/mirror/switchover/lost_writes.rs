@@ -92,6 +92,8 @@ pub struct Search<'a> {
     promoted: i64,
     /// Changes that a mirror from the promoted site would write.
     pub counts: Counts,
+    /// Size of the returned site's keys and values that such a mirror would overwrite or delete.
+    pub discarded_bytes: usize,
     lost: Lost,
     named_bytes: usize,
     hash: Sha256,
@@ -118,6 +120,7 @@ impl<'a> Search<'a> {
             last_leased_put: 0,
             promoted,
             counts: Counts::default(),
+            discarded_bytes: 0,
             lost,
             named_bytes: 0,
             hash,
@@ -171,6 +174,9 @@ impl<'a> Search<'a> {
             None => self.counts.extra += 1,
         }
         let is_leased = entry.lease != 0;
+        if !is_equal || is_leased {
+            self.discarded_bytes += entry.key.len() + entry.value.len();
+        }
         let was_skipped = is_leased && self.copied_leases == LeasePolicy::Skip;
         if was_skipped && self.leases == LeasePolicy::Skip {
             return;
