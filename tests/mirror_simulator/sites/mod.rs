@@ -149,11 +149,6 @@ fn no_history_of_two_agents_breaks_an_invariant() {
         let Outcome { seen, journal, violation } = history(seed);
         total.lock().unwrap().add(&seen);
         let Some(violation) = violation else { return begun.elapsed() > end };
-        if std::env::var_os("TMP_ALL").is_some() {
-            println!("seed {seed}: {violation}");
-            std::fs::write(format!("/work/tmp/hc_j/{seed}"), journal.join("\n")).unwrap();
-            return false;
-        }
         *found.lock().unwrap() = Some(format!("seed {seed}: {violation}\n{}", journal.join("\n")));
         true
     });
