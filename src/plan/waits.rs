@@ -154,10 +154,10 @@ mod tests {
             for interruption in [Interruption::Restart, Interruption::Defragmentation] {
                 assert_eq!(check(Finding::waiting(reason, ""), interruption), Ok(()));
                 let blocked = check(Finding::stalled(reason, ""), interruption);
-if reason.blocks() == Blocks::Restarts {
- assert_eq!(blocked.is_err(), interruption == Interruption::Restart, "{reason}");
-}
-if let Err(wait) = blocked {
+                if reason.blocks() == Blocks::Restarts {
+                    assert_eq!(blocked.is_err(), interruption == Interruption::Restart, "{reason}");
+                }
+                if let Err(wait) = blocked {
                     assert!(wait.to_string().contains(&reason.to_string()) && !wait.is_routine(), "{wait}");
                     assert!(!matches!(
                         reason,

@@ -790,7 +790,7 @@ fn a_plan_counts_only_the_differences_of_its_own_scan() {
     let mut pair = Pair::new(1, config(0), Bug::None);
     pair.limits.page_keys = 16;
     let put = |pair: &mut Pair, key: &str, value: Option<&str>| {
-        pair.write(vec![(key.to_owned(), value.map(str::to_owned), 0)])
+        pair.write(vec![(key.to_owned(), value.map(str::to_owned), 0)]);
     };
     let miss_changes = |pair: &mut Pair| {
         put(pair, "/gone", Some("1"));
@@ -799,10 +799,14 @@ fn a_plan_counts_only_the_differences_of_its_own_scan() {
         pair.cut(0);
         (0..2 * WARM_UP).for_each(|round| calm_round(pair, round));
     };
-    ["/a", "/b", "/c"].into_iter().for_each(|key| put(&mut pair, key, Some("1")));
+    for key in ["/a", "/b", "/c"] {
+        put(&mut pair, key, Some("1"));
+    }
     pair.start(Mode::Follow, None);
     (0..WARM_UP).for_each(|round| calm_round(&mut pair, round));
-    ["/a", "/b"].into_iter().for_each(|key| put(&mut pair, key, None));
+    for key in ["/a", "/b"] {
+        put(&mut pair, key, None);
+    }
     miss_changes(&mut pair);
     put(&mut pair, "/c", None);
     miss_changes(&mut pair);

@@ -76,6 +76,7 @@ pub(super) struct Agent {
 }
 
 /// The whole simulation.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub(super) struct Pair {
     pub(super) random: StdRng,
     pub(super) source: Etcd,
@@ -675,8 +676,7 @@ fn shown(nodes: &[Node]) -> String {
 /// Keys that are put only if they are as they were read.
 fn added(transaction: &Transaction, nested: bool) -> Vec<Vec<u8>> {
     let absent = |guard: &Guard| match guard {
-        Guard::Vacant(..) => true,
-        Guard::Modified(..) => true,
+        Guard::Vacant(..) | Guard::Modified(..) => true,
         Guard::Value(..) | Guard::Created(..) => false,
     };
     let adds = nested || transaction.when.iter().any(absent);

@@ -103,6 +103,7 @@ impl Agent {
             keep_writers_out(old, &pair.old, other).await?;
             is_fenced = true;
         };
+        let basis = plan.save_values(pair.old.own()).await?;
         self.step(Step::Promote);
         // The queues and the revision come before the record: while an opening waits for them, the other site would be published.
         if old.leases == LeasePolicy::Recreate && own_records.is_some_and(|own| !own.is_active()) {
@@ -124,7 +125,7 @@ impl Agent {
         // The result does not matter here: the records say what is left to do.
         drop(admit_writers(old, &pair).await);
         let from = other_records.map(Records::term);
-        reverse(&pair, Reversal { from, term, to: site, basis: plan.approved() }).await?;
+        reverse(&pair, Reversal { from, term, to: site, basis }).await?;
         self.finish(Some(describe_loss(&plan.lost, site)));
         Ok(None)
     }

@@ -161,7 +161,8 @@ impl Agent {
 
         self.step(Step::Reverse);
         let late = describe_late_writes(old, &pair, found.revision).await;
-        reverse(&pair, Reversal { from: listed_term, term, to, basis: plan.approved() }).await?;
+        let basis = plan.save_values(pair.old.own()).await?;
+        reverse(&pair, Reversal { from: listed_term, term, to, basis }).await?;
         let description = describe_lost(found, to);
         self.finish(Some(late.map_or(description.clone(), |late| format!("{description}. {late}"))));
         Ok(None)
@@ -208,7 +209,7 @@ fn first_keys(Lost { puts, deletes, .. }: &Lost) -> Vec<&str> {
 /// What an approval does with the values that it discards.
 pub(super) fn describe_saving(plan: &Plan) -> String {
     let site = &plan.lost.site;
-    if plan.saves {
+    if plan.discarded.is_some() {
         format!("An approval saves the old values at {site}, and quorate mirror lost prints them")
     } else {
         format!("The old values are too large to be saved, so back up {site} before you approve")
@@ -259,7 +260,7 @@ pub(super) async fn describe_late_writes(
             let named: Vec<String> = keys.iter().take(MAX_NAMED_KEYS).map(|key| shown(key)).collect();
             Some(format!(
                 "{} keys were written at {old} after the last copy, although its writers were reported as stopped; \
-                 these writes are lost: {}",
+                 the new site lacks them, and the old one keeps each until a plan is approved or the key changes: {}",
                 keys.len(),
                 named.join(", ")
             ))

@@ -9,7 +9,7 @@ use super::target::with_deadline;
 const LEASE_SECONDS: i64 = 120;
 
 /// Grants a lease at the target, and returns whether the source certainly lacks it. A lease needs no permission, and makes no
-/// revision.
+/// revision. A full target grants none.
 pub(crate) async fn prove_distinct(source: &Access, target: &Access) -> bool {
     let Ok((source, target)) = tokio::try_join!(reach(source), reach(target)) else { return false };
     let id = rand::random_range(1..i64::MAX);

@@ -147,7 +147,7 @@ impl Op {
         }
     }
 
-    fn node(self) -> Node {
+    pub(crate) fn node(self) -> Node {
         match self {
             Self::Put { key, value, lease } => Node::Put { key, value, lease },
             Self::Delete(key) => Node::Delete(key),

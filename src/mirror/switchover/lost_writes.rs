@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::config::{Config, LeasePolicy};
+use crate::engine::plan::SavedSize;
 use crate::engine::resync::{Counts, PageEntry};
 use crate::keyspace::{Fate, Keyspace};
 use crate::store::checkpoint::{Position, Unreadable};
@@ -92,8 +93,9 @@ pub struct Search<'a> {
     promoted: i64,
     /// Changes that a mirror from the promoted site would write.
     pub counts: Counts,
-    /// Size of the returned site's keys and values that such a mirror would overwrite or delete.
-    pub discarded_bytes: usize,
+    /// The returned site's entries that such a mirror would overwrite or delete; `None` if they are too large to be saved.
+    pub discarded: Option<Vec<PageEntry>>,
+    discarded_size: SavedSize,
     lost: Lost,
     named_bytes: usize,
     hash: Sha256,
@@ -120,7 +122,8 @@ impl<'a> Search<'a> {
             last_leased_put: 0,
             promoted,
             counts: Counts::default(),
-            discarded_bytes: 0,
+            discarded: Some(Vec::new()),
+            discarded_size: SavedSize::default(),
             lost,
             named_bytes: 0,
             hash,
@@ -174,8 +177,12 @@ impl<'a> Search<'a> {
             None => self.counts.extra += 1,
         }
         let is_leased = entry.lease != 0;
-        if !is_equal || is_leased {
-            self.discarded_bytes += entry.key.len() + entry.value.len();
+        if !is_equal {
+            self.discarded_size.add(&entry.key, &entry.value);
+            self.discarded.take_if(|_| !self.discarded_size.fits());
+            if let Some(discarded) = &mut self.discarded {
+                discarded.push(entry.clone());
+            }
         }
         let was_skipped = is_leased && self.copied_leases == LeasePolicy::Skip;
         if was_skipped && self.leases == LeasePolicy::Skip {
@@ -228,6 +235,8 @@ impl<'a> Search<'a> {
 
 #[cfg(test)]
 mod tests {
+    use expect_test::expect;
+
     use super::*;
     use crate::store::checkpoint::Scan;
 

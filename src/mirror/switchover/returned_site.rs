@@ -3,16 +3,24 @@
 
 use std::cmp::Ordering;
 
+use quorate_client::error::EtcdError;
+
 use super::lost_writes::{Lost, Search};
-use super::site::BothSides;
+use super::site::{BothSides, RequestError, Site};
 use super::steps::{Basis, SwitchError, new_epoch, parse_site_record};
 use crate::config::Config;
 use crate::engine::machine::OwnKeys;
-use crate::engine::resync::Counts;
+use crate::engine::resync::{Counts, PageEntry};
+use crate::engine::transaction::{LEAST_LEVEL, Lease, Op};
 use crate::keyspace::{OWN_KEYS, Side, Span};
 use crate::store::checkpoint::{Checkpoint, Position, Scan};
-use crate::store::saved::MAX_SAVED_BYTES;
+use crate::store::saved;
 use crate::verify::{AtRevision, PairReader};
+
+/// Values that one transaction saves: etcd's default for `--max-txn-ops`.
+const SAVED_AT_ONCE: usize = 128;
+/// Bytes that one transaction saves, unless a single value is larger.
+const SAVED_BYTES_AT_ONCE: usize = 256 << 10;
 
 /// What a list of changes starts from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,14 +36,47 @@ pub(crate) struct Plan {
     pub(crate) lost: Lost,
     /// What the reverse mirror would write.
     pub(crate) counts: Counts,
-    /// Whether the values that it would discard are few enough to be saved.
-    pub(crate) saves: bool,
+    /// The entries that it would discard; `None` if they are too large to be saved.
+    pub(crate) discarded: Option<Vec<PageEntry>>,
 }
 
 impl Plan {
-    /// What the reverse mirror may do once this plan is approved.
-    pub(crate) fn approved(&self) -> Basis {
-        Basis::Approved { listed_through: self.lost.revision, saves: self.saves }
+    /// Saves the values that this approved plan discards, and returns what the reverse mirror may do.
+    ///
+    /// That mirror cannot be left to save them, because the agent at the old site may be of an earlier release.
+    pub(crate) async fn save_values(&self, old: &dyn Site) -> Result<Basis, SwitchError> {
+        let puts = self.discarded.iter().flatten().map(|entry| Op::Put {
+            key: saved::name(old.id(), &entry.key, entry.modified),
+            value: entry.value.clone(),
+            lease: Lease::None,
+        });
+        let mut puts = puts.peekable();
+        while let Some(first) = puts.next() {
+            let mut bytes = first.bytes();
+            let mut batch = vec![first];
+            while let Some(put) =
+                puts.next_if(|put| batch.len() < SAVED_AT_ONCE && bytes + put.bytes() <= SAVED_BYTES_AT_ONCE)
+            {
+                bytes += put.bytes();
+                batch.push(put);
+            }
+            save_batch(old, batch).await?;
+        }
+        Ok(Basis::Approved(self.lost.revision))
+    }
+}
+
+/// Writes values in one transaction, or in smaller ones if the site's `--max-txn-ops` is low.
+async fn save_batch(site: &dyn Site, batch: Vec<Op>) -> Result<(), RequestError> {
+    let write = async |puts: &[Op]| site.write(puts.iter().cloned().map(Op::node).collect()).await.map(drop);
+    match write(&batch).await {
+        Err(error) if error.is(EtcdError::TooManyOperations) => {
+            for puts in batch.chunks(LEAST_LEVEL) {
+                write(puts).await?;
+            }
+            Ok(())
+        }
+        written => written,
     }
 }
 
@@ -97,9 +138,9 @@ async fn survey(
             None => break,
         }
     }
-    let saves = search.discarded_bytes <= MAX_SAVED_BYTES;
+    let discarded = search.discarded.take();
     let (lost, counts) = search.end();
-    Ok(Plan { lost, counts, saves })
+    Ok(Plan { lost, counts, discarded })
 }
 
 /// Where the sites diverged.

@@ -306,13 +306,9 @@ pub enum Basis {
     Compared(i64),
     /// None: another client has changed the new site just before its promotion, or may have; or the old site was restored.
     Unconfirmed,
-    /// Those that an approved plan has counted, among all keys of the current configuration.
-    Approved {
-        /// The revision at which the old site was read.
-        listed_through: i64,
-        /// Whether they are saved first.
-        saves: bool,
-    },
+    /// Those that an approved plan has counted at this revision of the old site, among all keys of the current configuration.
+    /// They are saved already.
+    Approved(i64),
 }
 
 impl Basis {
@@ -321,9 +317,8 @@ impl Basis {
         match self {
             Self::Compared(compared) => Ledger::for_reversal(compared, compared, None),
             Self::Unconfirmed => Ledger::for_reversal(0, revision, None),
-            Self::Approved { listed_through, saves } => {
-                // Also older values are saved: another client may have deleted their copies before a failover.
-                let approval = Approval { scan, through: listed_through, covers: Covers::All, saves };
+            Self::Approved(listed_through) => {
+                let approval = Approval { scan, through: listed_through, covers: Covers::All, saves: false };
                 Ledger::for_reversal(0, listed_through, Some(approval))
             }
         }
@@ -346,7 +341,7 @@ pub struct Reversal<'a> {
 /// site may also be a follower of an earlier term.
 pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), SwitchError> {
     let Reversal { from, term, to, basis } = reversal;
-    let is_approved = matches!(basis, Basis::Approved { .. });
+    let is_approved = matches!(basis, Basis::Approved(_));
     let old = pair.old.own();
     let sessions = pair.old.strongest().list_sessions(&pair.keyspace()?).await?;
     let (own, promoted) = tokio::try_join!(biased; old.read_own_keys(), pair.new.own().read_own_keys())?;

@@ -30,6 +30,7 @@ pub(crate) const TESTS: &[Tests] = &[
             "stores::",
             "undo::the_last_deletion",
             // Mirror
+            "mirror::approvals::",
             "mirror::copies::",
             "mirror::foreign::",
             "mirror::keys::",
@@ -39,6 +40,7 @@ pub(crate) const TESTS: &[Tests] = &[
             "mirror::realignments::the_active_site_is_restored_from_when_it_followed",
             "mirror::sites::a_lost_site_is_given_up",
             "mirror::switch::sites_are_switched_under_load",
+            "mirror::touched_follower::",
         ],
         except: &[
             "hashes::cost::no_layout",

@@ -116,7 +116,7 @@ async fn a_refused_edit_leaves_the_former_keys_streaming() {
     target.etcd.put("/test/probe", "local").await;
     let mut file = File::of(&pair);
     file.change(|config| {
-        config.mappings = vec![["a", "b"].map(|site| (site.to_owned(), "/conftool/".to_owned())).into()]
+        config.mappings = vec![["a", "b"].map(|site| (site.to_owned(), "/conftool/".to_owned())).into()];
     });
     let agent = Mirror::by_file(&file.path());
     level(source, target).await;

@@ -35,7 +35,8 @@ impl Shared {
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        panic!("never: {what}\n{}", self.get().journal.join("\n"));
+        let world = self.get();
+        assert!(is_so(&world), "never: {what}\n{}", world.journal.join("\n"));
     }
 
     /// Waits for an agent's next request of this kind, and holds it back until it is released.
@@ -80,12 +81,11 @@ fn check(bug: Bug, invariant: &str, scenario: impl AsyncFn(&Shared)) {
     let planted = simulate(0, bug, &scenario);
     let is_found = planted.violation.as_ref().is_some_and(|what| what.starts_with(invariant));
     assert!(is_found, "{bug:?} does not break {invariant}\n{}", planted.journal.join("\n"));
-    println!("{bug:?} breaks {}", planted.violation.unwrap());
-    check_without_bug(&scenario);
+    check_without_bug(scenario);
 }
 
-fn check_without_bug(scenario: impl AsyncFn(&Shared)) {
-    let outcome = simulate(0, Bug::None, async |shared| {
+fn check_without_bug(scenario: impl AsyncFnOnce(&Shared)) {
+    let outcome = simulate(0, Bug::None, async move |shared| {
         scenario(shared).await;
         settle(shared).await;
     });

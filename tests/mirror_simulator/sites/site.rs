@@ -260,13 +260,11 @@ impl SimulatedSite {
     pub(super) fn commit(&self, request: Request, transaction: Transaction) -> Reply<'static, TxnAnswer> {
         let Self { agent, site, .. } = *self;
         self.send(request, move |world| {
-            Ok(match world.bug.answer_without_effect(request, agent == site) {
-                Some(answer) => answer,
-                None => {
-                    let transaction = world.bug.change_transaction(request, transaction, world.data(site));
-                    world.apply(agent, site, request, &transaction)
-                }
-            })
+            if let Some(answer) = world.bug.answer_without_effect(request, agent == site) {
+                return Ok(answer);
+            }
+            let transaction = world.bug.change_transaction(request, transaction, world.data(site));
+            Ok(world.apply(agent, site, request, &transaction))
         })
     }
 

@@ -174,10 +174,10 @@ impl World {
     }
 
     fn describe_status(&mut self) {
-        for side in 0..2 {
+        for (side, name) in NAMES.iter().enumerate() {
             let status =
                 self.status(side).map(|status| (status.phase, status.active, status.term, status.problem));
-            self.note(format!("{} says {status:?}", NAMES[side]));
+            self.note(format!("{name} says {status:?}"));
         }
     }
 }

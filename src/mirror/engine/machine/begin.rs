@@ -54,6 +54,12 @@ impl Machine {
             self.set_ledger(Ledger::default());
             return Ok(());
         };
+        // `mirror release`, and an agent of an earlier release that reverses the direction, leave an outdated ledger behind.
+        if checkpoint.checked_through == 0
+            && own.ledger.as_ref().is_some_and(|ledger| ledger.modified < stored.modified)
+        {
+            self.set_ledger(Ledger::default());
+        }
         self.accept_checkpoint(checkpoint, stored)
     }
 
@@ -94,9 +100,9 @@ impl Machine {
             return self.stop(stop);
         }
         if self.settings.mode != Mode::DryRun {
-self.clear_unused_target();
-}
-let reason = self.reason_to_count(&sample);
+            self.clear_unused_target();
+        }
+        let reason = self.reason_to_count(&sample);
         let lacks_site = sample.site == SeenSite::Absent && self.own.site.is_none();
         self.sample = Some(sample);
         self.link = Link::Up;

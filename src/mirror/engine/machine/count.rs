@@ -82,7 +82,12 @@ impl Machine {
     /// Clears a first sync into an etcd that nobody has ever written to, which needs no count.
     pub(super) fn clear_unused_target(&mut self) {
         if self.own.revision == EMPTY_REVISION {
-            self.clearance = Some(Clearance { target_revision: EMPTY_REVISION, source: None, approval: None, why: EDITED });
+            self.clearance = Some(Clearance {
+                target_revision: EMPTY_REVISION,
+                source: None,
+                approval: None,
+                why: EDITED,
+            });
         }
     }
 

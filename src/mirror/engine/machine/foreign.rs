@@ -69,8 +69,8 @@ pub(super) struct ForeignWrites {
     /// What `checked_through` was before the first finding that the stored ledger lacks.
     pub(super) recorded_through: Option<i64>,
     /// The revision at which the last scan ended, unless that was a repetition. A write before it has the scan repeated.
-pub(super) scan_ended_at: i64,
-pub(super) running_check: Option<RunningCheck>,
+    pub(super) scan_ended_at: i64,
+    pub(super) running_check: Option<RunningCheck>,
     pub(super) last_check_id: u64,
     /// The next check starts at this tick or later.
     pub(super) check_at: u32,

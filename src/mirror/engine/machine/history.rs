@@ -9,8 +9,8 @@ use crate::keyspace::Fate;
 use crate::store::checkpoint::LastChange;
 use crate::text::shown;
 
-/// Limit of the revisions that are read again. etcd needs about a second for as many.
-const MAX_REPLAYED_REVISIONS: i64 = 100_000;
+/// Limit of the revisions that are read again. Writers of the source wait while etcd reads them.
+const MAX_REPLAYED_REVISIONS: i64 = 10_000;
 
 /// The check of one watch.
 #[derive(Clone, Copy, Debug)]

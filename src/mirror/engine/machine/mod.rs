@@ -398,8 +398,8 @@ pub struct Machine {
     owned: Owned,
     /// Whether the current scan has keys beside `owned`.
     has_added_keys: bool,
-/// Whether the current scan repeats one during which another client wrote.
-is_repeated_scan: bool,
+    /// Whether the current scan repeats one during which another client wrote.
+    is_repeated_scan: bool,
     count: count::Count,
     clearance: Option<count::Clearance>,
     review: review::Review,
@@ -579,7 +579,8 @@ impl Machine {
             ledger: Ledger::default(),
             due_records: BTreeSet::new(),
             owned: Owned::default(),
-            has_added_keys: false, is_repeated_scan: false,
+            has_added_keys: false,
+            is_repeated_scan: false,
             count: count::Count::default(),
             clearance: None,
             review: review::Review::default(),

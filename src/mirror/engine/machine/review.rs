@@ -53,7 +53,6 @@ pub(super) struct ComparedPage<'a> {
     pub(super) source: &'a [PageEntry],
     pub(super) target: &'a [PageEntry],
     pub(super) differing: Vec<Differing>,
-    
 }
 
 impl Machine {
@@ -90,7 +89,8 @@ impl Machine {
     ) -> Result<VecDeque<PendingOp>, CountReason> {
         self.note_newest_put(page.source);
         let mut pending = self.review_leftovers(&page);
-        let is_source_empty = self.scan.source_keys_read == 0 && page.bound == Bound::End && scan.cursor.is_none();
+        let is_source_empty =
+            self.scan.source_keys_read == 0 && page.bound == Bound::End && scan.cursor.is_none();
         let allowed = allowed_deletes(self.scan.target_keys.unwrap_or(0));
         let mut deletes = scan.deleted;
         for key in page.differing {
@@ -108,7 +108,7 @@ impl Machine {
             self.push_remedy(&mut pending, key, approval, is_counted_delete);
         }
         self.review.tallied = self.review.tallied.take().max(Some(page.bound));
-Ok(pending)
+        Ok(pending)
     }
 
     fn note_newest_put(&mut self, source: &[PageEntry]) {
@@ -243,4 +243,3 @@ Ok(pending)
         self.set_ledger(ledger);
     }
 }
-

@@ -13,9 +13,8 @@ use crate::engine::transaction::{Guard, LEAST_LEVEL, Lease, Node, Op, OwnKey, Tr
 use crate::keyspace::next_key;
 use crate::store::checkpoint::{Checkpoint, LastChange, Owner, Position, Role};
 
-
-
-impl Machine { pub(super) fn advance_target(&mut self) {
+impl Machine {
+    pub(super) fn advance_target(&mut self) {
         if self.target_request.is_some() || !matches!(self.stage, Stage::Running | Stage::Counting(_)) {
             return;
         }
@@ -41,8 +40,9 @@ impl Machine { pub(super) fn advance_target(&mut self) {
         let needs_scan = std::mem::take(&mut self.needs_scan);
         let approval = self.approved_plan().filter(|_| streams);
         let first_write = self.ledger.writes.first().filter(|_| streams);
-let was_written_during_scan = first_write.is_some_and(|write| write.revision <= self.foreign.scan_ended_at);
-let why = if leases_lost {
+        let was_written_during_scan =
+            first_write.is_some_and(|write| write.revision <= self.foreign.scan_ended_at);
+        let why = if leases_lost {
             "leases of the target were lost, or not known"
         } else if needs_scan || is_compacted {
             "history of the source was gone"
@@ -59,7 +59,7 @@ let why = if leases_lost {
             return;
         };
         self.begin_scan(why, approval);
-self.is_repeated_scan = was_written_during_scan;
+        self.is_repeated_scan = was_written_during_scan;
     }
 
     pub(super) fn counter(&self) -> u64 {
@@ -271,7 +271,7 @@ self.is_repeated_scan = was_written_during_scan;
     fn scan_ended(&mut self, before: &Position) {
         if before.scan().is_some() {
             self.has_added_keys = false;
-self.foreign.scan_ended_at = if self.is_repeated_scan { 0 } else { self.foreign.newest };
+            self.foreign.scan_ended_at = if self.is_repeated_scan { 0 } else { self.foreign.newest };
         }
         if matches!(before, Position::Resync(_)) {
             self.resynced = Some(self.resync_summary());
