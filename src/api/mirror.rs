@@ -137,7 +137,6 @@ use crate::{crd, mirror_rules, rules};
 #[x_kube(validation = mirror_rules::agent_is_at_a_site())]
 #[x_kube(validation = mirror_rules::pair_is_not_stopped())]
 #[x_kube(validation = mirror_rules::gives_up_the_other_site())]
-#[x_kube(validation = mirror_rules::rising_has_all_keys())]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdMirrorSpec {
     /// The two sites, with names of your choice, such as those of two data centres. The names cannot be changed.
@@ -157,11 +156,15 @@ pub struct EtcdMirrorSpec {
     /// status.failover has the value to write. It applies to one failover, and is refused if the lost site answers. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gives_up: Option<GivesUp>,
-    /// Independent (each site counts its own revisions, so a client that resumes a watch at the other site silently misses
-    /// changes) or Rising (a site becomes active only above the other one's revision, with all of its history compacted, so
-    /// such a client is told to list again). Rising cannot be used with mappings. Default: Independent.
-    #[serde(default)]
-    pub revisions: Revisions,
+    /// Rising (a site becomes active only above the other one's revision, with the history of all its keys compacted, so a client
+    /// that resumes a watch there is told to list again) or Independent (each site counts its own revisions, and each switch needs
+    /// clientsRestart). Default: Rising for the whole keyspace, else Independent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revisions: Option<Revisions>,
+    /// Your confirmation that all clients restart after one switchover, where the revision cannot rise. Otherwise a client that
+    /// resumes a watch would silently miss changes. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clients_restart: Option<ClientsRestart>,
     /// Name of the mirror inside etcd, where its checkpoint is stored: 1 to 63 small letters, digits and dashes. A new
     /// EtcdMirror with the same id continues where the earlier one stopped. Default: default. It cannot be changed.
     #[serde(default = "default_id")]
@@ -201,7 +204,7 @@ pub struct EtcdMirrorSpec {
     #[serde(default)]
     pub prune: bool,
     /// What happens to keys with a lease: Strip (they are copied without the lease and do not expire in the target;
-    /// when the target becomes active, their owners have a minute to write them again), Skip (they are not copied) or
+    /// when the target becomes active, they expire no earlier than at the old site), Skip (they are not copied) or
     /// Recreate (they are copied with leases of the same IDs, which the agent keeps alive as long as those of the
     /// active site; when the target becomes active, their owners must keep them alive there). After an edit both sides
     /// are compared. Default: Strip.
@@ -219,8 +222,9 @@ pub struct EtcdMirrorSpec {
     /// alert EtcdReplicationLag fires. An edit takes effect at once and restarts nothing.
     #[serde(default)]
     pub lag_objective: LagObjective,
-    /// How writers of the old site are kept out while the sites are switched. Without it a switch is refused, unless
-    /// you confirm for this one switch that the writers are stopped: kubectl quorate mirror switch --to SITE --writers-stopped.
+    /// How writers are kept out of the site that follows, and out of the old site during a switch. Default: by roles, wherever the
+    /// agent can be root. Elsewhere you confirm for each switch that the writers are stopped: kubectl quorate mirror switch --to SITE
+    /// --writers-stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence: Option<FenceSpec>,
     /// Limits for the speed of the mirror. Default: no limits.
@@ -229,6 +233,18 @@ pub struct EtcdMirrorSpec {
     /// The Pod that copies. Place it near the site that follows. An edit restarts it, and it continues where it was.
     #[serde(default)]
     pub agent: AgentSpec,
+}
+
+impl EtcdMirrorSpec {
+    /// Whether the agent raises the revision of a site that becomes active, or tries to.
+    pub fn raises_revisions(&self) -> bool {
+        self.revisions.map_or_else(|| self.has_all_keys(), |revisions| revisions == Revisions::Rising)
+    }
+
+    /// Whether the whole keyspace is mirrored, apart from ignored keys.
+    pub fn has_all_keys(&self) -> bool {
+        self.mappings.iter().flat_map(|mapping| mapping.prefixes.values()).all(String::is_empty)
+    }
 }
 
 /// A site that is lost.
@@ -249,6 +265,26 @@ pub struct GivesUp {
     /// Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unfinished_scan: bool,
+    /// Whether all clients restart after the failover. Required where the revision cannot rise. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub clients_restart: bool,
+}
+
+/// A confirmation that all clients restart.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub struct ClientsRestart {
+    /// The term that the switchover ends: status.term. In any other term this has no effect, so it may stay in Git.
+    #[schemars(range(min = 1, max = 1_000_000_000))]
+    pub term: i64,
+}
+
+/// What you must confirm for a switchover.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Confirmation {
+    /// No fence is possible.
+    WritersStopped,
+    /// The revision cannot rise.
+    ClientsRestart,
 }
 
 /// What happens to the revision when another site becomes active.
@@ -312,8 +348,8 @@ pub struct ExternalSite {
     /// Secret in this namespace with the username and password of an etcd user. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth_secret_ref: Option<SecretRef>,
-    /// Name of the Secret with which applications reach this site. It is only published, in the ConfigMap of the active site.
-    /// Default: tlsSecretRef; but none with a fence of roles, which the agent's own user passes.
+    /// Name of the Secret with which applications reach this site. While the site is active, its certificate is in the Secret
+    /// NAME-active. Default: tlsSecretRef with fence.mode Manual; else none, because the agent's own user passes a fence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub client_secret: Option<String>,
@@ -417,10 +453,9 @@ pub struct LagObjective {
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Eq, Default)]
 #[x_kube(validation = mirror_rules::fence_uses_its_roles())]
 pub struct FenceSpec {
-    /// Roles (at the old site the writers' roles lose their permissions to write mirrored keys before the last changes are
-    /// copied, and get them back when the site is active again; a switch is refused if auth is off or another role may
-    /// still write) or Manual (you promise to stop the writers before every change of active). To promise it for one
-    /// switch only, leave fence out and use kubectl quorate mirror switch --to SITE --writers-stopped. Default: Roles.
+    /// Roles (while a site follows, the writers' roles cannot write its mirrored keys; a switch fences the old site before the last
+    /// changes are copied, and is refused if another role may still write) or Manual (no site is fenced, and you promise to stop
+    /// the writers before every change of active). Default: Roles.
     #[serde(default)]
     pub mode: FenceMode,
     /// Names of the writers' roles in etcd, in mode Roles. The roles of EtcdUsers and of an EtcdCluster's client Secret need
@@ -429,7 +464,7 @@ pub struct FenceSpec {
     #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 32), inner(length(min = 1, max = 128)))]
     pub roles: Vec<String>,
     /// Credentials of etcd's user root, in mode Roles: at most one entry for each site. At a site with clusterRef the agent
-    /// always connects as root in this mode, because the user of the applications, which it uses otherwise, may be kept out.
+    /// connects as root wherever it can, because the user of the applications, which it uses otherwise, may be kept out.
     /// Default: an external site's own Secrets, and the Secret NAME-operator of an EtcdCluster in this namespace whose
     /// certificates the operator issues. Any other site needs an entry.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -587,10 +622,14 @@ pub struct EtcdMirrorStatus {
     /// can take writes; or while both sites are active.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover: Option<GivesUp>,
-    /// By how much the revision would go back in a switch. With revisions: Rising, how many revisions the agent has yet to add.
+    /// By how much the revision would go back in a switch. Where revisions rise, how many the agent has yet to add.
     /// While a site does not answer, it is the last value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision_gap: Option<i64>,
+    /// What you must confirm for a switchover: WritersStopped if no fence is possible, ClientsRestart if the revision cannot rise.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 2))]
+    pub confirmations: Vec<Confirmation>,
     /// Whether the agent at the other site copies, and this one observes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub observes: bool,
@@ -777,6 +816,9 @@ pub struct SiteStatus {
     /// Whether the site answered the agent with quorum.
     #[serde(default)]
     pub reachable: bool,
+    /// Whether a fence keeps writers out of the site.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fenced: bool,
     /// What is wrong with the site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,

@@ -216,14 +216,6 @@ pub(crate) fn gives_up_the_other_site() -> Rule {
     )
 }
 
-pub(crate) fn rising_has_all_keys() -> Rule {
-    Rule::new("!has(self.revisions) || self.revisions != 'Rising' || !has(self.mappings) || self.mappings.size() == 0")
-        .message(
-            "revisions Rising compacts the history of all keys, also of other applications outside the mappings. Use \
-             Independent, or remove mappings.",
-        )
-}
-
 pub(crate) fn fence_uses_its_roles() -> Rule {
     Rule::new("self.mode != 'Manual' || (!has(self.roles) && !has(self.root))").message(
         "fence.roles and fence.root are only used in mode Roles: mode Manual does not keep writers out. Use mode Roles, \

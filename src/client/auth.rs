@@ -68,12 +68,17 @@ pub async fn has_role(address: &Address, dialer: &Dialer, user: &str) -> Result<
 pub async fn turn_on(address: &Address, dialer: &Dialer, user: &str) -> Result<(), AuthError> {
     let request = async {
         let mut client = dialer.connect(address).await?;
-        ensure_user(&mut client, ROOT, ROOT).await?;
-        ensure_role(&mut client, user).await?;
-        ensure_user(&mut client, user, user).await?;
+        add_users(&mut client, user).await?;
         client.auth_enable().await.map(|_| ()).map_err(refusal_of("turn auth on"))
     };
     tokio::time::timeout(DEADLINE, request).await.map_err(|_| AuthError::Deadline)?
+}
+
+/// Adds the users that [`turn_on`] needs. The caller sets the deadline.
+pub async fn add_users(client: &mut Client, user: &str) -> Result<(), AuthError> {
+    ensure_user(client, ROOT, ROOT).await?;
+    ensure_role(client, user).await?;
+    ensure_user(client, user, user).await
 }
 
 /// Turns auth off. Users and roles stay.

@@ -53,6 +53,33 @@ impl Range {
         self.has(&other.key) || other.has(&self.key)
     }
 
+    /// The parts of this range that are in none of the others.
+    pub fn without(&self, others: &[Self]) -> Vec<Self> {
+        let cut =
+            |parts: Vec<Self>, other: &Self| parts.iter().flat_map(|part| part.without_one(other)).collect();
+        others.iter().fold(vec![self.clone()], cut)
+    }
+
+    fn without_one(&self, other: &Self) -> Vec<Self> {
+        if !self.overlaps(other) {
+            return vec![self.clone()];
+        }
+        let first = |range: &Self| range.key.clone().max(vec![0]);
+        let before = (first(self) < first(other)).then(|| Self { key: first(self), end: other.key.clone() });
+        let after =
+            other.key_after().filter(|key| self.has(key)).map(|key| Self { key, end: self.end.clone() });
+        before.into_iter().chain(after).collect()
+    }
+
+    /// The first key after the range; `None` if the range goes to the last key.
+    fn key_after(&self) -> Option<Vec<u8>> {
+        match self.end.as_slice() {
+            [] => Some([self.key.as_slice(), &[0]].concat()),
+            [0] => None,
+            end => Some(end.to_vec()),
+        }
+    }
+
     fn has(&self, key: &[u8]) -> bool {
         match self.end.as_slice() {
             [] => self.key == key,
@@ -87,6 +114,14 @@ pub struct Fences {
 impl Fences {
     pub fn mirrors(&self, range: &Range) -> bool {
         self.mirrored.iter().any(|mirrored| mirrored.overlaps(range))
+    }
+
+    /// What a permission that a fence forbids may still write (F4).
+    pub fn writable_rest(&self, grant: &Grant) -> Vec<Grant> {
+        let rest = grant.range.without(&self.mirrored).into_iter();
+        rest.map(|range| Grant { kind: PermissionKind::Write, range })
+            .filter(|rest| !self.forbid(rest))
+            .collect()
     }
 
     /// Whether granting this permission might open a fence.

@@ -113,6 +113,8 @@ pub struct Keyspace {
     /// Sorted by source prefix; disjoint on both sides.
     mappings: Vec<Mapping>,
     patterns: RegexSet,
+    /// Keys that the patterns certainly match, by their names at `ignore_at`.
+    ignored_spans: Vec<Span>,
     /// The side whose key names the patterns match.
     ignore_at: Side,
 }
@@ -127,7 +129,8 @@ impl Keyspace {
         }
         check_disjoint("source", mappings.iter().map(|mapping| &mapping.source))?;
         check_disjoint("target", mappings.iter().map(|mapping| &mapping.target))?;
-        Ok(Self { mappings, patterns: compile_once(patterns)?, ignore_at })
+        let ignored_spans = patterns.iter().flat_map(|pattern| matched_spans(pattern)).collect();
+        Ok(Self { mappings, patterns: compile_once(patterns)?, ignored_spans, ignore_at })
     }
 
     /// What the mirror does with a source key.
@@ -168,6 +171,18 @@ impl Keyspace {
     /// One span per mapping, in the order of the source.
     pub fn spans(&self, side: Side) -> Vec<Span> {
         self.mappings.iter().map(|mapping| Span::of_prefix(mapping.prefix(side).as_bytes())).collect()
+    }
+
+    /// Spans of one side that have only ignored keys. Patterns of other forms than those of [`matched_spans`] have none.
+    pub(crate) fn ignored_spans(&self, side: Side) -> Vec<Span> {
+        let mut spans = Vec::new();
+        for (place, mapped) in self.spans(self.ignore_at).iter().enumerate() {
+            let inside = self.ignored_spans.iter().filter_map(|ignored| ignored.intersection(mapped));
+            spans.extend(inside.filter_map(|span| {
+                if side == self.ignore_at { Some(span) } else { self.opposite(place, &span, self.ignore_at) }
+            }));
+        }
+        spans
     }
 
     /// Index of the first mapping with keys at or after `cursor`.
@@ -250,6 +265,16 @@ impl Span {
         key >= self.start.as_slice() && self.end.as_deref().is_none_or(|end| key < end)
     }
 
+    /// The keys that are in both spans; `None` if there are none.
+    pub(crate) fn intersection(&self, other: &Self) -> Option<Self> {
+        let start = (&self.start).max(&other.start).clone();
+        let end = match (&self.end, &other.end) {
+            (Some(one), Some(other)) => Some(one.min(other).clone()),
+            (end, None) | (None, end) => end.clone(),
+        };
+        end.as_ref().is_none_or(|end| start < *end).then_some(Self { start, end })
+    }
+
     /// The part of the span at or after `cursor`.
     #[must_use]
     pub fn from(&self, cursor: Option<&[u8]>) -> Self {
@@ -261,6 +286,35 @@ impl Span {
     pub fn range_end(&self) -> Vec<u8> {
         self.end.clone().unwrap_or_else(|| vec![0])
     }
+}
+
+/// The keys that a pattern of the form `TEXT`, `TEXT.*` or `TEXT(/.*)?` matches; none for any other pattern.
+fn matched_spans(pattern: &str) -> Vec<Span> {
+    let pattern = pattern.strip_prefix('^').unwrap_or(pattern);
+    let pattern = pattern.strip_suffix('$').unwrap_or(pattern);
+    let text_before = |ending: &str| literal_text(pattern.strip_suffix(ending)?);
+    let one_key = |key: Vec<u8>| Span { end: Some(next_key(&key)), start: key };
+    if let Some(prefix) = text_before(".*") {
+        vec![Span::of_prefix(&prefix)]
+    } else if let Some(key) = text_before("(/.*)?") {
+        vec![Span::of_prefix(&[&key, b"/".as_slice()].concat()), one_key(key)]
+    } else {
+        literal_text(pattern).map(one_key).into_iter().collect()
+    }
+}
+
+/// The only text that a pattern matches; `None` if it has an operator, or is empty.
+fn literal_text(pattern: &str) -> Option<Vec<u8>> {
+    let mut text = Vec::new();
+    let mut bytes = pattern.bytes();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => text.push(bytes.next().filter(|escaped| br"\.+*?()|[]{}^$/-".contains(escaped))?),
+            _ if b".+*?()|[]{}^$".contains(&byte) => return None,
+            _ => text.push(byte),
+        }
+    }
+    (!text.is_empty()).then_some(text)
 }
 
 fn map_key(key: &[u8], mapping: &Mapping, side: Side) -> Option<Vec<u8>> {

@@ -78,7 +78,7 @@ fn owner_without_agent() -> Vec<u8> {
     Owner { epoch: format!("{:032x}", rand::random::<u128>()), role: Role::Agent }.text()
 }
 
-/// Lets the copies of leased keys expire in a minute, and returns their number. Without such keys nothing is written.
+/// Lets the copies of leased keys expire after their TTLs, and returns their number. Without such keys nothing is written.
 ///
 /// **Invariant:** (L4) no key expires before the checkpoint asks for a scan. A mirror that is created again would otherwise
 /// continue its stream, and the keys would stay missing.
@@ -121,11 +121,11 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
                 continue;
             }
         }
-        let expiring = expire_held_keys(&client, id, &spans).await.map_err(failed)?;
+        let expiring = expire_held_keys(&client, id, &spans, &Expiry::All).await.map_err(failed)?;
         let owner = with_deadline(read_own(&client, id)).await.map_err(failed)?.owner;
         if owner.map(|owner| owner.value) != expected_owner {
             return Err(ReleaseError(format!(
-                "{expiring} expire in 60 s, but an agent of the mirror has started meanwhile, and its scan may have \
+                "{expiring} have begun to expire, but an agent of the mirror has started meanwhile, and its scan may have \
                  passed them; if the mirror is to continue, request a resync"
             )));
         }
@@ -168,7 +168,7 @@ impl fmt::Display for AbandonedCopies {
 
 /// The keys on the mirror's holding leases, whether an agent runs or not; `None` if there are none.
 async fn find_held_copies(client: &Client, id: &MirrorId) -> Result<Option<AbandonedCopies>, Error> {
-    let leases = read_lease_details(client, id.holding_leases().all().collect()).await?;
+    let leases = read_lease_details(client, list_holding_ids(client, id).await?).await?;
     let keys: BTreeSet<&Vec<u8>> = leases.iter().flat_map(LeaseInfo::listed_keys).collect();
     let found = AbandonedCopies {
         id: id.as_str().to_owned(),
@@ -189,14 +189,17 @@ pub async fn abandoned_copies(client: &Client) -> Result<Vec<AbandonedCopies>, E
     let ids: Vec<MirrorId> = names.kvs().iter().filter_map(|kv| id_of(kv.key())).collect();
     let mut abandoned = Vec::new();
     for id in ids {
-        let lease =
-            with_deadline(client.lease_client().time_to_live(id.holding_leases().ids().start, None)).await?;
+        let lease = with_deadline(client.lease_client().time_to_live(first_holding_lease(&id), None)).await?;
         let is_renewed = lease.ttl() > 0 && lease.granted_ttl() - lease.ttl() < ABANDONED_SECONDS;
         if !is_renewed {
             abandoned.extend(find_held_copies(client, &id).await?);
         }
     }
     Ok(abandoned)
+}
+
+fn first_holding_lease(id: &MirrorId) -> i64 {
+    id.holding_leases().ids(TtlClass::SHORTEST).start
 }
 
 /// Renews the first holding lease, which shows [`abandoned_copies`] that an agent runs: a mirror of an idle source leaves no
@@ -212,7 +215,7 @@ pub async fn renew_holding_lease(id: &MirrorId, target: impl Fn() -> Access) -> 
         };
         // The engine reports a target that does not answer.
         let Ok(client) = client else { continue };
-        let renewed = with_deadline(client.lease_client().keep_alive(id.holding_leases().ids().start)).await;
+        let renewed = with_deadline(client.lease_client().keep_alive(first_holding_lease(id))).await;
         match renewed {
             // The lease exists only once a leased key was copied.
             Ok(_) | Err(Error::LeaseKeepAliveError(_)) => connection = Some((target, client)),

@@ -499,9 +499,9 @@ impl<'a> Session<'a> {
                     .max(self.pacer.wait(&transaction, Instant::now()));
                 self.target.ask(Command::Commit(transaction), wait);
             }
-            Command::GrantHoldingLease => {
+            Command::GrantHoldingLease(class) => {
                 self.last_request_was_write = true;
-                self.target.ask(Command::GrantHoldingLease, backoff_with_jitter(self.write_failures));
+                self.target.ask(Command::GrantHoldingLease(class), backoff_with_jitter(self.write_failures));
             }
             command @ (Command::ReadOwnKeys | Command::CountTarget) => {
                 self.last_request_was_write = false;

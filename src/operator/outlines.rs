@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use quorate_plan::mirror::observed::MirrorOutline;
+use quorate_plan::mirror::observed::{MirrorOutline, SiteEtcd};
 
 use crate::change::Key;
 use crate::lock::lock;
@@ -18,6 +18,21 @@ pub(crate) struct OutlinesByScope(Mutex<BTreeMap<Option<String>, Arc<Outlines>>>
 impl OutlinesByScope {
     pub(crate) fn of(&self, scope: Option<&str>) -> Arc<Outlines> {
         lock(&self.0).entry(scope.map(str::to_owned)).or_default().clone()
+    }
+
+    /// Whether a watched EtcdMirror has this EtcdCluster as a site.
+    pub(crate) fn has_site(&self, namespace: &str, cluster: &str) -> bool {
+        let is_site = |site: &SiteEtcd| {
+            site.cluster.as_ref().is_some_and(|site| site.0 == namespace && site.1 == cluster)
+        };
+        lock(&self.0).values().any(|scope| {
+            lock(&scope.watched)
+                .current
+                .iter()
+                .flat_map(BTreeMap::values)
+                .flat_map(|mirror| &mirror.sites)
+                .any(is_site)
+        })
     }
 }
 

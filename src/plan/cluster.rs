@@ -84,7 +84,9 @@ impl<'a> Cluster<'a> {
                 .then_some((Some(Reason::RollOutPending), "The roll-out")),
             Work::Auth => credentials
                 .auth
-                .is_some_and(|auth| desired.tls() && (auth != Auth::Off) != desired.spec.auth.enabled)
+                .is_some_and(|auth| {
+                    desired.tls() && matches!(auth, Auth::Unfinished | Auth::On) != desired.spec.auth.enabled
+                })
                 .then_some((Some(Reason::AuthPending), "The change of spec.auth.enabled")),
             Work::Pods => members
                 .any(|name| {

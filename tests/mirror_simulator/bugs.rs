@@ -43,10 +43,11 @@ pub(super) enum Bug {
     HaltForgotten,
     HistoryUnchecked,
     LedgerForgotten,
+    TtlUnread,
 }
 
 /// Each bug with the seed that found it last. That seed is tried first, because a search for all bugs takes minutes.
-pub(super) const ALL: [(Bug, u64, &str); 25] = [
+pub(super) const ALL: [(Bug, u64, &str); 26] = [
     (Bug::HeaderIsProgress, 2, "the header of an answer with events is believed as progress"),
     (Bug::CheckpointAlone, 0, "the checkpoint is a transaction of its own"),
     (Bug::WithinARevision, 2, "fragments are taken for whole answers, so a batch ends within a revision"),
@@ -72,6 +73,7 @@ pub(super) const ALL: [(Bug, u64, &str); 25] = [
     (Bug::HaltForgotten, 0, "a stop at a rolled-back source ends when the source's counters have caught up"),
     (Bug::HistoryUnchecked, 0, "a source whose counters are high enough is taken for the same"),
     (Bug::LedgerForgotten, 0, "a restarted agent takes other clients' keys for its own"),
+    (Bug::TtlUnread, 0, "every copy of a leased key would expire a minute after a promotion"),
 ];
 
 impl Bug {

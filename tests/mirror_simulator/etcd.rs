@@ -61,8 +61,8 @@ pub(super) struct Etcd {
     pub(super) lapsed: BTreeSet<Vec<u8>>,
     /// Changes of each revision, including compacted ones, for the checker.
     pub(super) history: Vec<Vec<Change>>,
-    /// Whether the mirror's holding leases exist.
-    pub(super) holding: bool,
+    /// The classes whose holding leases exist.
+    pub(super) holding: BTreeSet<TtlClass>,
     pub(super) max_operations: usize,
     pub(super) max_bytes: usize,
 }
@@ -78,7 +78,7 @@ impl Etcd {
             leases: BTreeMap::new(),
             lapsed: BTreeSet::new(),
             history: vec![Vec::new(); 2],
-            holding: false,
+            holding: BTreeSet::new(),
             max_operations: 128,
             max_bytes: 1 << 20,
         }
@@ -257,7 +257,7 @@ impl Etcd {
                 Node::Put { key, value, lease } => {
                     let lease = match lease {
                         Lease::None => 0,
-                        Lease::Holding => holding().of(key),
+                        Lease::Holding(class) => holding().of(key, *class),
                         Lease::Same(id) => *id,
                     };
                     changes.push(Change { key: key.clone(), value: Some(value.clone()), lease });
@@ -276,7 +276,7 @@ impl Etcd {
 
     fn has_leases(&self, nodes: &[Node]) -> bool {
         nodes.iter().all(|node| match node {
-            Node::Put { lease: Lease::Holding, .. } => self.holding,
+            Node::Put { lease: Lease::Holding(class), .. } => self.holding.contains(class),
             Node::Put { lease: Lease::Same(id), .. } => self.leases.contains_key(id),
             Node::Nested(nested) => self.has_leases(&nested.then),
             Node::Put { lease: Lease::None, .. } | Node::Delete(_) | Node::Get(_) => true,
@@ -351,4 +351,9 @@ fn collect(nodes: &[Node], puts: &mut BTreeSet<Vec<u8>>, deletes: &mut BTreeSet<
             Node::Get(_) => {}
         }
     }
+}
+
+/// The TTL that a lease of the source has if the mirror does not recreate it. Such a lease never ends.
+pub(super) fn long_ttl(lease: i64) -> i64 {
+    50 * lease * lease
 }

@@ -11,7 +11,7 @@ use quorate_mirror::store::ledger::Ledger;
 use quorate_mirror::store::saved;
 use quorate_mirror::text::shown;
 
-use super::etcd::{Etcd, holding};
+use super::etcd::{Etcd, holding, long_ttl};
 use super::pair::Pair;
 use super::{STRANGERS, keyspace};
 
@@ -209,11 +209,8 @@ fn source(etcd: &Etcd, revision: i64, keyspace: &Keyspace, config: &Config, pair
     let copied = etcd.state_at(revision).into_iter().filter_map(|(key, (value, lease))| {
         let Fate::Mirrored(target) = keyspace.of_source(&key) else { return None };
         let kept = !is_written_by_others(pair, &target) && (lease == 0 || config.leases != LeasePolicy::Skip);
-        let lease = match config.leases.of(lease) {
-            Lease::None => 0,
-            Lease::Holding => holding().of(&target),
-            Lease::Same(id) => id,
-        };
+        let is_parked = lease != 0 && config.leases != LeasePolicy::Recreate;
+        let lease = if is_parked { holding().of(&target, TtlClass::SHORTEST) } else { lease };
         kept.then_some((key, (value, lease)))
     });
     copied.collect()
@@ -223,10 +220,28 @@ fn source(etcd: &Etcd, revision: i64, keyspace: &Keyspace, config: &Config, pair
 fn target(etcd: &Etcd, keyspace: &Keyspace, pair: &Pair) -> State {
     let kept = etcd.keys.iter().filter(|(key, _)| !is_written_by_others(pair, key));
     let named = kept.filter_map(|(key, value)| match keyspace.of_target(key) {
-        Fate::Mirrored(source) => Some((source, (value.bytes.clone(), value.lease))),
+        Fate::Mirrored(source) => Some((source, (value.bytes.clone(), any_class(key, value.lease)))),
         Fate::Ignored | Fate::OwnKey | Fate::Outside | Fate::Nameless => None,
     });
     named.collect()
+}
+
+/// A lease, with all classes of holding leases taken for one. A scan leaves a copy in a class that is too long.
+fn any_class(key: &[u8], lease: i64) -> i64 {
+    let is_parked = holding().class_of(lease).is_some_and(|class| holding().of(key, class) == lease);
+    if is_parked { holding().of(key, TtlClass::SHORTEST) } else { lease }
+}
+
+/// No copy would expire earlier than its original after a promotion.
+fn long_enough(pair: &Pair, keyspace: &Keyspace) -> Result<(), String> {
+    for (key, copy) in &pair.target.keys {
+        if let (Some(class), Fate::Mirrored(name)) = (holding().class_of(copy.lease), keyspace.of_target(key))
+            && pair.source.keys.get(&name).is_some_and(|original| class.seconds() < long_ttl(original.lease))
+        {
+            return Err(format!("E5 TTL: {} would expire after {} s", key.escape_ascii(), class.seconds()));
+        }
+    }
+    Ok(())
 }
 
 fn difference(want: &State, held: &State) -> String {
@@ -285,5 +300,9 @@ fn alike(pair: &Pair) -> Result<(), String> {
     let keyspace = keyspace(&pair.config);
     let want = source(&pair.source, pair.source.revision, &keyspace, &pair.config, pair);
     let held = target(&pair.target, &keyspace, pair);
-    if want == held { Ok(()) } else { Err(format!("end: {}", difference(&want, &held))) }
+    if want == held {
+        long_enough(pair, &keyspace)
+    } else {
+        Err(format!("end: {}", difference(&want, &held)))
+    }
 }

@@ -21,7 +21,7 @@ const NEW: usize = 1;
 /// Leases of the mirror; those of clients are positive.
 const HOLDING: i64 = -1;
 const GRACE: i64 = -2;
-const GRACE_SECONDS: i64 = 60;
+
 /// The lease of a client that only comes to the new site.
 const NEWCOMER: i64 = 99;
 /// Long enough for all steps and for each lease to expire.
@@ -44,6 +44,8 @@ enum Bug {
     OriginalsNotRenewed,
     /// The readiness check warns of nothing, as in an earlier release.
     NeverWarns,
+    /// The copies expire after a minute whatever their TTL, as in an earlier release.
+    ExpiresAfterAMinute,
     /// The waiters stay as the mirror has written them, as in an earlier release.
     NotReordered,
     /// The copies wait until every lease of the old site is gone.
@@ -51,13 +53,14 @@ enum Bug {
     RevokesSharedLease,
 }
 
-const BUGS: [(Bug, &str); 9] = [
+const BUGS: [(Bug, &str); 10] = [
     (Bug::NeverRevokes, "L1"),
     (Bug::RevokesAtOnce, "L1"),
     (Bug::ExpiresFirst, "L1"),
     (Bug::CopiesNotRenewed, "L1"),
     (Bug::OriginalsNotRenewed, "L1"),
-    (Bug::NeverWarns, "L2"),
+    (Bug::NeverWarns, "L1"),
+    (Bug::ExpiresAfterAMinute, "L2"),
     (Bug::NotReordered, "L3"),
     (Bug::WaitsForSharedLease, "L4"),
     (Bug::RevokesSharedLease, "L5"),
@@ -189,7 +192,12 @@ impl World {
         let describe = |&id: &i64| {
             let keys = self.sites[OLD].keys.values().filter(|key| key.lease == id).map(|key| key.key.clone());
             let keys = keys.chain((self.shared == Some(id)).then(|| b"/local".to_vec()));
-            LeaseInfo { id, granted_ttl: self.ttl, keys: AttachedKeys::Listed(keys.collect()) }
+            LeaseInfo {
+                id,
+                granted_ttl: self.ttl,
+                remaining_ttl: self.sites[OLD].leases[&id] - self.now,
+                keys: AttachedKeys::Listed(keys.collect()),
+            }
         };
         self.sites[OLD].leases.keys().map(describe).collect()
     }
@@ -274,16 +282,15 @@ impl World {
     }
 
     fn expire_copies(&mut self) {
-        if self.ttl > GRACE_SECONDS
-            && self.policy == LeasePolicy::Strip
-            && !self.warnings.contains("would expire")
-        {
-            self.violate("L2: a key expires early without a warning");
+        let class =
+            if self.bug == Bug::ExpiresAfterAMinute { TtlClass::SHORTEST } else { TtlClass::of(self.ttl) };
+        if self.policy == LeasePolicy::Strip && class.seconds() < self.ttl {
+            self.violate("L2: a key expires early");
         }
         let Site { keys, leases, .. } = &mut self.sites[NEW];
         for key in keys.values_mut().filter(|key| key.lease == HOLDING) {
             key.lease = GRACE;
-            leases.insert(GRACE, self.now + GRACE_SECONDS);
+            leases.insert(GRACE, self.now + class.seconds());
         }
     }
 

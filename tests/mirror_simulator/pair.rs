@@ -294,7 +294,7 @@ impl Pair {
                 | Command::ReadTarget(..)
                 | Command::CheckGap { .. }
                 | Command::CountTarget
-                | Command::GrantHoldingLease
+                | Command::GrantHoldingLease(_)
                 | Command::WriteSiteKey(_)
                 | Command::SampleSource { .. }
                 | Command::ReadSource(..)) => {
@@ -499,8 +499,8 @@ impl Pair {
             }
             Command::Lease(request) => Event::Lease(self.lease(request), None),
             Command::CountTarget => Event::TargetCount(self.target.keys.len() as u64),
-            Command::GrantHoldingLease => {
-                self.target.holding = true;
+            Command::GrantHoldingLease(class) => {
+                self.target.holding.insert(*class);
                 Event::HoldingLeaseGranted
             }
             Command::SampleSource { .. } => Event::Sample(SourceSample {
@@ -564,6 +564,10 @@ impl Pair {
                     }
                 }
                 LeaseAnswer::Kept(kept)
+            }
+            LeaseRequest::ReadTtls(ids) => {
+                let ttl = |id| if self.bug == Bug::TtlUnread { 0 } else { long_ttl(id) };
+                LeaseAnswer::Ttls(ids.iter().map(|id| (*id, ttl(*id))).collect())
             }
             LeaseRequest::FindExpired(ids) => {
                 let forgets = self.bug == Bug::ForgottenEarly;
@@ -634,6 +638,7 @@ fn silent(command: &Command) -> Event {
         let (answer, side) = match request {
             LeaseRequest::Grant(_) => (LeaseAnswer::Granted(Vec::new()), Side::Source),
             LeaseRequest::Keep(_) => (LeaseAnswer::Kept(Vec::new()), Side::Target),
+            LeaseRequest::ReadTtls(_) => (LeaseAnswer::Ttls(Vec::new()), Side::Source),
             LeaseRequest::FindExpired(_) => (LeaseAnswer::Expired(Vec::new(), 0), Side::Source),
         };
         return Event::Lease(answer, Some(side));

@@ -128,11 +128,11 @@ pub struct EtcdClusterStatus {
     /// get them while the current spec has failed in the canary Pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proven_settings: Option<String>,
-    /// Whether etcd's access control was Enabled or Disabled when last checked, or Unfinished: on, but the client certificate has no user yet.
-    /// Absent if spec.auth was never used.
+    /// Whether etcd's access control was Enabled or Disabled when last checked, or Unfinished: on, but the client certificate has no user yet;
+    /// or Fence: on only while a mirror's fence needs it. Absent if neither has used it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<String>,
-    /// IDs of the mirrors whose fences keep applications from writing, as last checked. A mirror's target has one after a switchover; kubectl quorate
+    /// IDs of the mirrors whose fences keep applications from writing, as last checked. A mirror's target usually has one; kubectl quorate
     /// mirror unfence lifts one whose mirror is gone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]

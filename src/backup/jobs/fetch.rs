@@ -41,6 +41,8 @@ pub struct RestoredMember {
     pub volume: Option<u64>,
     /// The user of applications, if auth is on.
     pub auth_user: Option<String>,
+    /// Whether auth stays as it is in a backup that has a mirror's fence.
+    pub keep_fence: bool,
     /// The last revision of the data that are discarded.
     pub above: Option<i64>,
     pub raise_to: Option<i64>,
@@ -153,7 +155,10 @@ impl FetchJob<'_> {
             return Err(JobError::Refused(what));
         }
         let member = self.member.as_ref();
-        let auth = member.map(|member| member.auth_user.clone().map_or(Auth::Off, |user| Auth::On { user }));
+        let has_fence = base.contents.own_keys.iter().any(|key| key.ends_with(b"/fence"));
+        let auth = member
+            .filter(|member| !(member.keep_fence && has_fence))
+            .map(|member| member.auth_user.clone().map_or(Auth::Off, |user| Auth::On { user }));
         let edits = Edits { drop_leases: self.drop_leases, drop_alarms: member.is_some(), auth };
         // History and free pages may be what fills the database, and a rebuild leaves them out.
         let is_large = member.is_some_and(|member| base.bytes > member.quota / 5 * 4);

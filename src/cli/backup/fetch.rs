@@ -68,6 +68,9 @@ struct Member {
     /// Auth is on, and this is the user of applications.
     #[arg(long, hide = true, requires = "quota")]
     auth_user: Option<String>,
+    /// The cluster is a mirror's site, so auth stays as it is if the backup has a fence.
+    #[arg(long, hide = true, requires = "quota")]
+    keep_fence: bool,
     /// The last revision of the data that are given up.
     #[arg(long, hide = true, requires = "quota")]
     above: Option<i64>,
@@ -117,9 +120,19 @@ impl Fetch {
         self.when.echo();
         let from = &self.from.open()?;
         let request = &self.when.request(&self.for_cluster);
-        let Member { quota, volume, auth_user, above, raise_to, or_empty, new_cluster, await_revision } =
-            self.member.clone();
-        let member = quota.map(|quota| RestoredMember { quota, volume, auth_user, above, raise_to });
+        let Member {
+            quota,
+            volume,
+            auth_user,
+            keep_fence,
+            above,
+            raise_to,
+            or_empty,
+            new_cluster,
+            await_revision,
+        } = self.member.clone();
+        let member =
+            quota.map(|quota| RestoredMember { quota, volume, auth_user, keep_fence, above, raise_to });
         let Self { version, drop_leases, member_file, .. } = *self;
         let job = FetchJob { from, request, into: &self.into, version, drop_leases, member_file, member };
         job.clean().await?;

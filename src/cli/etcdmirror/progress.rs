@@ -19,8 +19,9 @@ use crate::terminal;
 /// What a shell reports for a program that Ctrl-C has ended.
 const EXIT_INTERRUPTED: u8 = 130;
 /// The reasons with which a switch is refused, or does not end.
-const REASONS_OF_SWITCH: [Reason; 9] = [
+const REASONS_OF_SWITCH: [Reason; 10] = [
     Reason::FenceMissing,
+    Reason::RestartUnconfirmed,
     Reason::FenceRefused,
     Reason::SwitchRefused,
     Reason::SwitchUnfinished,
@@ -111,6 +112,7 @@ fn status_since(mut status: EtcdMirrorStatus, before: &EtcdMirrorStatus) -> Etcd
     status.switch.take_if(|switch| switch.finished_at.is_some() && Some(&*switch) == before.switch.as_ref());
     let resolved_reasons = [
         Reason::FenceMissing,
+        Reason::RestartUnconfirmed,
         Reason::SwitchRefused,
         Reason::FailoverRefused,
         Reason::ActiveMismatch,

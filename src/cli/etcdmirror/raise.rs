@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use kube::ResourceExt as _;
 use quorate_api::backup::BackupStore;
-use quorate_api::mirror::{MirrorSite, Revisions, SiteClusterRef};
+use quorate_api::mirror::{MirrorSite, SiteClusterRef};
 use quorate_api::restore::RestoreFrom;
 use quorate_api::{EtcdMirror, EtcdRestore};
 use quorate_mirror::config::MirrorId;
@@ -121,7 +121,7 @@ impl RaiseArguments {
 /// The follower site and its EtcdCluster, or why the command cannot be used on this mirror now.
 fn find_follower(mirror: &EtcdMirror) -> Result<(&str, &SiteClusterRef), String> {
     let name = mirror.name_any();
-    if mirror.spec.revisions != Revisions::Rising {
+    if !mirror.spec.raises_revisions() {
         return Err(format!(
             "{name} does not have spec.revisions: Rising, so no revision needs to be raised"
         ));
@@ -229,7 +229,8 @@ mod tests {
         let follows = |site: &str| json!({"term": 1, "target": site});
         assert_eq!(of(&rising, follows("north")), "north main");
         assert!(
-            of(&json!({"sites": sites}), follows("north")).contains("does not have spec.revisions: Rising")
+            of(&json!({"revisions": "Independent", "sites": sites}), follows("north"))
+                .contains("does not have spec.revisions: Rising")
         );
         assert!(of(&rising, json!({"target": "north"})).contains("has not reported"), "a copy of the spec");
         assert!(of(&rising, follows("south")).contains("is external"));

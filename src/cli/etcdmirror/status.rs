@@ -241,7 +241,8 @@ fn site_line(site: &SiteStatus, is_asked: bool) -> String {
     }
     let how = if site.reachable { "ok" } else { "DOWN" };
     let why = site.message.as_ref().map(|message| format!(", {message}")).unwrap_or_default();
-    format!("{name}  {how}  cluster {id}{why}")
+    let fenced = if site.fenced { ", read-only" } else { "" };
+    format!("{name}  {how}{fenced}  cluster {id}{why}")
 }
 
 fn format_steps(switch: &SwitchStatus) -> String {

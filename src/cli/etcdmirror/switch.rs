@@ -32,9 +32,12 @@ pub(crate) struct SwitchArguments {
     /// the command asks on a terminal during a switchover and for an hour after one.
     #[arg(long, value_name = "SITE")]
     to: Option<String>,
-    /// Confirm for this switch that you have stopped the writers. Only for a mirror whose spec.fence does not do it.
+    /// Confirm for this switch that you have stopped the writers. Only for a mirror that has no fence.
     #[arg(long)]
     writers_stopped: bool,
+    /// Confirm that you restart all clients after this switch. Only for a mirror whose revision cannot rise.
+    #[arg(long)]
+    clients_restart: bool,
     /// Go on without this site, which is lost, and without the writes that only it has. Refused if it answers.
     #[arg(long, value_name = "SITE", conflicts_with_all = ["to", "writers_stopped"])]
     gives_up: Option<String>,
@@ -83,9 +86,14 @@ pub(super) async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit
     if switch.writers_stopped {
         patch = with_confirmation(&object, &to).map_err(Problem::Usage)?;
     }
-    let patch = with_gives_up(patch, &object, &to, switch.gives_up.is_some());
+    let patch = with_gives_up(patch, &object, &to, switch);
+    let patch = if switch.clients_restart && switch.gives_up.is_none() {
+        with_clients_restart(patch, &object)
+    } else {
+        patch
+    };
     let mut changed = write_change(&host, &switch.change, &patch).await?;
-    terminal::print(&describe_consequences(&object, &to, switch.gives_up.as_deref()))?;
+    terminal::print(&describe_consequences(&object, &to, switch))?;
     warn_of_gitops(&object, &patch);
     // The confirmation is valid for one generation of the spec only. If the spec was edited meanwhile, write it again.
     for _ in 0..MAX_CONFIRMATION_WRITES {
@@ -171,12 +179,15 @@ fn next_steps(object: &EtcdMirror, to: &str, switch: &SwitchArguments, scope_fla
 
 /// Adds `givesUp` to the patch, or removes an old one that names the new site. If a GitOps tool owns `spec.active`, the patch also
 /// records that tool's value in the annotation [`GIT_HAS`]; a switch back to that value removes the annotation.
-fn with_gives_up(mut patch: Value, object: &EtcdMirror, to: &str, is_failover: bool) -> Value {
-    let failover =
-        if is_failover { object.status.as_ref().and_then(|status| status.failover.as_ref()) } else { None };
+fn with_gives_up(mut patch: Value, object: &EtcdMirror, to: &str, switch: &SwitchArguments) -> Value {
+    let failover = if switch.gives_up.is_some() {
+        object.status.as_ref().and_then(|status| status.failover.as_ref())
+    } else {
+        None
+    };
     // A merge patch would keep the optional fields of an earlier value.
-    let value = failover.map(|GivesUp { site, term, attempt, unfinished_scan }| {
-        json!({"site": site, "term": term, "attempt": attempt, "unfinishedScan": unfinished_scan.then_some(true)})
+    let value = failover.map(|GivesUp { site, term, attempt, unfinished_scan, .. }| {
+        json!({"site": site, "term": term, "attempt": attempt, "unfinishedScan": unfinished_scan.then_some(true), "clientsRestart": switch.clients_restart.then_some(true)})
     });
     let is_in_the_way = object.spec.gives_up.as_ref().is_some_and(|old| old.site == to);
     if let Some(spec) = patch.get_mut("spec").and_then(Value::as_object_mut)
@@ -196,19 +207,26 @@ fn with_gives_up(mut patch: Value, object: &EtcdMirror, to: &str, is_failover: b
     patch
 }
 
+/// Adds the confirmation that all clients restart when the present term ends.
+fn with_clients_restart(mut patch: Value, object: &EtcdMirror) -> Value {
+    let term = object.status.as_ref().and_then(|status| status.term);
+    if let (Some(term), Some(spec)) = (term, patch.get_mut("spec").and_then(Value::as_object_mut)) {
+        spec.insert("clientsRestart".to_owned(), json!({"term": term}));
+    }
+    patch
+}
+
 /// What a user must know about the switch to `to`, one sentence per line.
-fn describe_consequences(object: &EtcdMirror, to: &str, gives_up: Option<&str>) -> String {
+fn describe_consequences(object: &EtcdMirror, to: &str, switch: &SwitchArguments) -> String {
     let status = object.status.clone().unwrap_or_default();
-    let changes_active_site = gives_up.is_some() || status.source.as_deref() != Some(to);
+    let gives_up = switch.gives_up.as_deref();
     let lost = gives_up.map(|site| describe_missing_writes(&status, site));
-    let gap =
-        gives_up.and_then(|_| failover_gap_advice(object.metadata.name.as_deref()?, &object.spec, &status));
-    let revisions = (changes_active_site && object.spec.revisions == Revisions::Independent).then(|| {
-        format!(
-            "Warning: {to} has unrelated revisions. A client that resumes a watch there silently misses changes: restart all \
-             clients, and those that cache their data. spec.revisions: Rising prevents that."
-        )
-    });
+    let gap = gives_up
+        .filter(|_| !switch.clients_restart)
+        .and_then(|_| failover_gap_advice(object.metadata.name.as_deref()?, &object.spec, &status));
+    let revisions = switch
+        .clients_restart
+        .then(|| format!("Restart all clients once {to} is active, and those that cache their data."));
     let other_declaration = object
         .spec
         .agent
@@ -219,7 +237,7 @@ fn describe_consequences(object: &EtcdMirror, to: &str, gives_up: Option<&str>) 
 }
 
 /// The site that remains if this one is given up, or why that is not possible.
-fn remaining_site(object: &EtcdMirror, lost: &str, unfinished_scan: bool) -> Result<String, String> {
+fn remaining_site(object: &EtcdMirror, lost: &str, switch: &SwitchArguments) -> Result<String, String> {
     let names: Vec<&str> = object.spec.sites.iter().map(|site| site.name.as_str()).collect();
     let other = if names.contains(&lost) { names.iter().find(|name| **name != lost) } else { None };
     let Some(other) = other else {
@@ -236,11 +254,20 @@ fn remaining_site(object: &EtcdMirror, lost: &str, unfinished_scan: bool) -> Res
             "the agent does not report {lost} as lost, or {other} is active without it already. If {lost} has just failed, try \
              again in ten seconds; if it answers, switch without --gives-up, which loses nothing"
         )),
-        Some(failover) if failover.unfinished_scan && !unfinished_scan => Err(format!(
+        Some(failover) if failover.unfinished_scan && !switch.unfinished_scan => Err(format!(
             "a scan has not ended, so {other} has a mix of old and new keys; to accept that, add --unfinished-scan"
         )),
+        Some(failover) if failover.clients_restart && !switch.clients_restart => {
+            Err(describe_needed_restart(other))
+        }
         Some(_) => Ok((*other).to_owned()),
     }
+}
+
+fn describe_needed_restart(to: &str) -> String {
+    format!(
+        "the revision of {to} cannot rise above that of the other site, so a resumed watch would silently miss changes; add --clients-restart, and restart all clients afterwards"
+    )
 }
 
 /// The change that makes a site active, with the confirmation that the other site's writers are stopped for it.
@@ -271,13 +298,14 @@ fn describe_unchanged_request(object: &EtcdMirror) -> (String, Exit) {
 /// The site to make active; `None` if there is nothing to change.
 fn site_to_activate(object: &EtcdMirror, switch: &SwitchArguments) -> Result<Option<String>, String> {
     if let Some(lost) = &switch.gives_up {
-        return remaining_site(object, lost, switch.unfinished_scan).map(Some);
+        return remaining_site(object, lost, switch).map(Some);
     }
     let active = &object.spec.active;
     let names: Vec<&str> = object.spec.sites.iter().map(|site| site.name.as_str()).collect();
     let source = object.status.as_ref().and_then(|status| status.source.as_deref());
-    // If the switch was requested without a fence, only the confirmation is missing.
-    let awaits_confirmation = switch.writers_stopped && source.is_some_and(|source| source != active);
+    // If the switch was requested already, only a confirmation is missing.
+    let awaits_confirmation =
+        (switch.writers_stopped || switch.clients_restart) && source.is_some_and(|source| source != active);
     let other = names.iter().find(|name| *name != active).copied().unwrap_or_default();
     let to = switch.to.as_deref().unwrap_or(if awaits_confirmation { active } else { other });
     if !names.contains(&to) {
@@ -292,17 +320,22 @@ fn site_to_activate(object: &EtcdMirror, switch: &SwitchArguments) -> Result<Opt
     }
     // A fence that `--writers-stopped` of 0.1.0 has left behind (format 1) was for another switchover.
     let fence = if is_left_over(object) { None } else { object.spec.fence.as_ref() };
-    match (fence.map(|fence| fence.mode), switch.writers_stopped) {
-        (None, false) => Err(format!(
-            "this mirror has no spec.fence, so nothing keeps writers out of {active} during the switch; set spec.fence, \
-             or stop the writers yourself and add --writers-stopped"
-        )),
-        (Some(FenceMode::Roles), true) => Err(
-            "this mirror's spec.fence keeps writers out by their roles; leave out --writers-stopped, or remove spec.fence first"
-                .to_owned(),
-        ),
-        (None | Some(FenceMode::Manual), true) | (Some(_), false) => Ok(Some(to.to_owned())),
+    let status = object.status.clone().unwrap_or_default();
+    let needs = |confirmation| status.confirmations.contains(&confirmation);
+    if fence.is_some_and(|fence| fence.mode == FenceMode::Roles) && switch.writers_stopped {
+        return Err("this mirror's spec.fence keeps writers out by their roles; leave out --writers-stopped, or remove spec.fence first".to_owned());
     }
+    if fence.is_none() && needs(Confirmation::WritersStopped) && !switch.writers_stopped {
+        return Err(format!(
+            "no fence keeps writers out of {active} during the switch; set spec.fence, or stop the writers yourself and add --writers-stopped"
+        ));
+    }
+    let is_restart_confirmed = switch.clients_restart
+        || object.spec.clients_restart.is_some_and(|confirmed| Some(confirmed.term) == status.term);
+    if needs(Confirmation::ClientsRestart) && !is_restart_confirmed {
+        return Err(describe_needed_restart(to));
+    }
+    Ok(Some(to.to_owned()))
 }
 
 #[cfg(test)]

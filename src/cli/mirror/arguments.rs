@@ -63,17 +63,17 @@ pub(crate) struct Arguments {
 #[derive(clap::Subcommand, Debug)]
 pub(super) enum Action {
     /// Make the target the active site and stop copying into it. This works without the source.
-    Promote(OfTarget),
+    Promote(Promote),
     /// Show the checkpoint in the target: the source's revision up to which all changes are copied.
     Checkpoint(OfTarget),
     /// Print the values that approvals have discarded at a site. Also list the changes that only the other site has, if that came
     /// back after this one was promoted.
     Lost(Lost),
     /// Remove the claim of a deleted mirror on keys of the target. An agent of that mirror that still runs ends. Its copies
-    /// of keys with a lease expire in a minute.
+    /// of keys with a lease begin to expire.
     Release(OfTarget),
     /// Give an EtcdCluster's writers the permissions back that a fence has removed, if no mirror copies into it any more.
-    /// The mirror's copies of keys with a lease expire in a minute.
+    /// The mirror's copies of keys with a lease begin to expire.
     Unfence(Unfence),
     #[command(flatten)]
     EtcdMirror(etcdmirror::Verb),
@@ -101,6 +101,15 @@ pub(super) struct Lost {
     pub(super) of: OfTarget,
     #[command(flatten)]
     pub(super) connection: connect::Options,
+}
+
+#[derive(clap::Args, Debug)]
+pub(super) struct Promote {
+    #[command(flatten)]
+    pub(super) of: OfTarget,
+    /// Confirm that you restart all clients, which would otherwise resume their watches with revisions of the source.
+    #[arg(long)]
+    pub(super) clients_restart: bool,
 }
 
 /// Selects a mirror by its target.
@@ -264,7 +273,7 @@ enum IgnoreAt {
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
 enum LeasesFlag {
-    /// Copy them without the lease, so that they do not expire.
+    /// Copy them without the lease. They expire only after a promotion, and keep their TTL.
     Strip,
     /// Do not copy them.
     Skip,

@@ -17,7 +17,12 @@ use crate::exit::Exit;
 use crate::problem::Problem;
 use crate::terminal;
 
-pub(super) async fn promote_target(of: OfTarget) -> anyhow::Result<Exit> {
+pub(super) async fn promote_target(
+    arguments::Promote { of, clients_restart }: arguments::Promote,
+) -> anyhow::Result<Exit> {
+    if !clients_restart {
+        return Err(Problem::Usage("this command does not raise the target's revision, so a resumed watch would silently miss changes; add --clients-restart, and restart all clients afterwards. An agent with sites raises it in a failover by givesUp".to_owned()).into());
+    }
     let id = mirror_id(&of.id)?;
     let access = of.target.access()?;
     let promotion = promote::promote(&access, &id).await?;
@@ -41,7 +46,7 @@ pub(super) async fn promote_target(of: OfTarget) -> anyhow::Result<Exit> {
     match &promotion.leased {
         Ok(0) => {}
         Ok(leased) => terminal::print(&format!(
-            "{leased} keys that had a lease in the source expire in 60 s, unless their owners write them again\n"
+            "{leased} keys that had a lease in the source expire after their TTL, and in a minute at the earliest\n"
         ))?,
         Err(why) => terminal::print_error(&format!(
             "keys that had a lease in the source may stay for ever: {why}; repeat the command"
@@ -84,7 +89,7 @@ pub(super) async fn expire_copies(target: &Access, id: &MirrorId) -> anyhow::Res
     match release::expire_copies(target, id).await {
         Ok(0) => {}
         Ok(keys) => terminal::print(&format!(
-            "keys that had a lease in the source, and expire in 60 s unless their owners write them again: {keys}\n"
+            "keys that had a lease in the source, and expire after their TTL, in a minute at the earliest: {keys}\n"
         ))?,
         Err(why) => {
             terminal::print_error(&format!("copies of keys with a lease: {why}"));

@@ -24,7 +24,7 @@ pub(super) async fn execute(Unfence { cluster, id, connection }: Unfence) -> any
     }
     let cluster_access = ClusterAccess::open(&connection, &cluster).await?;
     let root = &cluster_access.root;
-    terminal::print(&if give_back(root, &id).await? {
+    terminal::print(&if give_back(root, &id, false).await? {
         format!("the writers of {cluster} have their permissions again\n")
     } else {
         format!("{cluster} has no fence of the mirror {:?}\n", id.as_str())

@@ -18,7 +18,10 @@ impl Agent {
                     Box::pin(self.copy(&config)).await
                 }
                 NextAction::TakeBack { old, .. } => self.take_back(&old).await,
-                NextAction::Switch { old, .. } => self.switch(&old).await,
+                NextAction::Switch { old, .. } => match self.find_missing_confirmations(&old).await {
+                    missing if missing.is_empty() => self.switch(&old).await,
+                    missing => Box::pin(self.await_confirmations(&old, &missing)).await,
+                },
                 NextAction::Return { old, term, .. } => self.bring_back(&old, term).await,
                 NextAction::Reverse { old, term, .. } => self.end_switch(&old, term).await,
             }
@@ -75,7 +78,7 @@ impl Agent {
                 known.recorded = Some(old.active.clone());
                 let is_requested = matches!(next_action, NextAction::NoFence(_));
                 known.notice = Some(if is_requested {
-                    no_fence_problem(config, old)
+                    void_confirmation_problem(config, old)
                 } else {
                     not_asked_problem(config, old)
                 });
@@ -114,22 +117,12 @@ impl Agent {
     }
 }
 
-/// The file requests a switch, but has no fence for it.
-fn no_fence_problem(config: &AgentConfig, old: &AgentConfig) -> Problem {
+/// The file requests a switch with a manual fence, but was written for a failover.
+fn void_confirmation_problem(config: &AgentConfig, old: &AgentConfig) -> Problem {
     let from = &old.active;
-    let to = &config.active;
-    let name = &config.name;
-    let remedy = if config.is_in_kubernetes() {
-        format!(
-            "Stop them, and confirm it for this switch: kubectl quorate mirror switch {name} --to {to} \
-             --writers-stopped; or set a fence of roles"
-        )
-    } else {
-        "Stop them, and write fence: Manual; or set a fence of roles".to_owned()
-    };
     let message = format!(
-        "{from} is still active, although active was changed to {to}: nothing keeps writers out of {from} during a switch. \
-         {remedy}; or write active: {from}."
+        "{from} is still active, although active was changed to {}: with givesUp, its writers do not count as stopped. Stop them, and remove givesUp; or write active: {from}.",
+        config.active
     );
     Problem { reason: ProblemReason::FenceMissing, message }
 }

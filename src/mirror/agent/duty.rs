@@ -125,6 +125,8 @@ pub struct Situation<'a> {
     pub sights: [&'a Sight; 2],
     /// The site that was last known to be active.
     pub remembered: Option<&'a ActiveSite>,
+    /// Whether a site that takes over can be raised above the other one, as far as the agent knows.
+    pub revision_rises: bool,
 }
 
 /// What becomes of the file's `givesUp`.
@@ -138,6 +140,8 @@ pub enum Verdict {
     Recorded,
     /// The decision waits, because the remaining site has a mix of old and new keys.
     UnfinishedScan,
+    /// The decision waits, because the revision cannot rise.
+    RestartUnconfirmed,
 }
 
 impl<'a> Situation<'a> {
@@ -220,6 +224,9 @@ impl<'a> Situation<'a> {
         if !own.is_active() && !own.is_exact && !gives_up.unfinished_scan {
             return Some(Verdict::UnfinishedScan);
         }
+        if self.must_clients_restart(remaining) && !gives_up.clients_restart {
+            return Some(Verdict::RestartUnconfirmed);
+        }
         // One site takes the even terms and the other one the odd ones, so that no two are active in the same term (S1).
         let is_active_in_named_term = own.is_active() == (gives_up.term - own.term()).is_multiple_of(2);
         Some(Verdict::Accepted(gives_up.term.saturating_add(if is_active_in_named_term { 2 } else { 1 })))
@@ -237,7 +244,20 @@ impl<'a> Situation<'a> {
         let term = self.latest()?.term;
         let refused = own.refusals.of(term);
         let unfinished_scan = !own.is_active() && !own.is_exact;
-        Some(GivesUp { site: site.to_owned(), term, attempt: refused.saturating_add(1), unfinished_scan })
+        let clients_restart = self.must_clients_restart(remaining);
+        Some(GivesUp {
+            site: site.to_owned(),
+            term,
+            attempt: refused.saturating_add(1),
+            unfinished_scan,
+            clients_restart,
+        })
+    }
+
+    /// Whether clients would come to the remaining site with revisions of the other one.
+    fn must_clients_restart(&self, remaining: &str) -> bool {
+        let is_active = |site| self.sight(site).records().is_some_and(Records::is_active);
+        !self.revision_rises && (!is_active(remaining) || is_active(self.other(remaining)))
     }
 
     /// The `givesUp` to offer in the status: only if writers have no usable site without it, or if each site went on without the
@@ -259,7 +279,16 @@ impl<'a> Situation<'a> {
                 return Duty::TakeOver { site: self.other(&gives_up.site).to_owned(), term };
             }
             (Some(Verdict::Refused), _) => return Duty::Refuse,
-            (Some(Verdict::Accepted(_) | Verdict::Recorded | Verdict::UnfinishedScan) | None, _) => {}
+            (
+                Some(
+                    Verdict::Accepted(_)
+                    | Verdict::Recorded
+                    | Verdict::UnfinishedScan
+                    | Verdict::RestartUnconfirmed,
+                )
+                | None,
+                _,
+            ) => {}
         }
         if let Some(duty) = self.own_sites().find_map(|site| self.duty_at(site)) {
             return duty;

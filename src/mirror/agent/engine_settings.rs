@@ -71,14 +71,18 @@ pub fn sites(config: &AgentConfig) -> Result<(&Site, &Site), Problem> {
     }
 }
 
-/// Writers of a site and the credentials to fence them; `None` if a user stops the writers, or no fence is set.
+/// Writers of a site and the credentials to fence them; `None` if a user always stops the writers.
 pub fn writers(config: &AgentConfig, site: &str) -> Result<Option<Writers>, Problem> {
-    let Some(Fence::Roles { roles, root }) = &config.fence else { return Ok(None) };
+    let (roles, root) = match &config.fence {
+        Some(Fence::Manual) => return Ok(None),
+        Some(Fence::Roles { roles, root }) => (roles.clone(), Some(root)),
+        Some(Fence::Stopped { .. }) | None => (Vec::new(), None),
+    };
     let config = config.with_active(site);
     let (source, _) = sites(&config)?;
     let refused = |message: String| new_problem(ProblemReason::FenceRefused, message);
     let missing = || refused(format!("fence.root has no entry for the site {site}; add one for each site"));
-    let root = root.get(site).ok_or_else(missing)?;
+    let root = root.map_or(Ok(&source.credentials), |root| root.get(site).ok_or_else(missing))?;
     check_file_pairs(&format!("fence.root.{site}"), root).map_err(|problem| refused(problem.message))?;
     let settings = run_request(&config, false)?.settings;
     let keyspace =
@@ -88,9 +92,11 @@ pub fn writers(config: &AgentConfig, site: &str) -> Result<Option<Writers>, Prob
         site: site.to_owned(),
         root: access(&Site { credentials: source.credentials.of_root(root), ..source.clone() }),
         own: access(source),
-        roles: roles.clone(),
+        roles,
         client_role: source.client_role.clone(),
-        spans: keyspace.spans(Side::Source),
+        spans: closed_spans(&keyspace),
+        is_default: config.has_default_fence(),
+        turns_auth_on: source.fence_switches_auth,
     }))
 }
 
@@ -119,7 +125,7 @@ pub(super) fn strongest_access(config: &AgentConfig, name: &str) -> Access {
     writers(config, name).ok().flatten().map_or_else(|| site_access(config, name), |writers| writers.root)
 }
 
-/// Checks the fields `site`, `givesUp` and `revisions`.
+/// Checks the fields `site` and `givesUp`.
 pub(super) fn check_pair(config: &AgentConfig) -> Result<(), Problem> {
     let active = &config.active;
     let follower = config.other(&config.active);
@@ -136,10 +142,6 @@ pub(super) fn check_pair(config: &AgentConfig) -> Result<(), Problem> {
     });
     if let Some(text) = mistake {
         return Err(new_problem(ProblemReason::UnknownSite, text));
-    }
-    if config.revisions == Revisions::Rising && !config.mappings.is_empty() {
-        let text = "revisions: Rising compacts the history of all keys, also of those outside the mappings; remove one of the two";
-        return Err(new_problem(ProblemReason::MappingInvalid, text.to_owned()));
     }
     Ok(())
 }

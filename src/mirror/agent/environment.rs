@@ -53,7 +53,7 @@ impl Agent {
 
     /// A site as the mirror's own user, and as root if the file has its credentials.
     pub(super) fn logins(&self, config: &AgentConfig, id: &MirrorId, name: &str) -> Logins {
-        let writers = writers(config, name).ok().flatten();
+        let writers = writers(config, name).ok().flatten().filter(|writers| !writers.is_default);
         let root = writers.map(|writers| self.environment.site(writers.root, id.clone()));
         Logins::new(self.site(config, id, name), root)
     }

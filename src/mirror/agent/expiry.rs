@@ -141,7 +141,9 @@ async fn end_sessions(
 /// Starts the expiry of the copies if the site is still active in `term`. At a follower the copies must stay.
 async fn expire_copies(pair: &BothSides, term: u64) -> Result<(), SwitchError> {
     match read_records(pair.new.own()).await {
-        Some(own) if is_active_in(&own, term) => Ok(pair.new.own().expire_copies(&pair.keyspace()?).await?),
+        Some(own) if is_active_in(&own, term) => {
+            Ok(pair.new.own().expire_copies(&pair.keyspace()?, &Expiry::All).await?)
+        }
         Some(_) => Ok(()),
         None => Err(SwitchError("the active site does not answer".to_owned())),
     }

@@ -67,7 +67,7 @@ impl Agent {
             (true, Some(_)) if term == own_records.term() + 2 && other.sight.records().is_none() => None,
             (true, _) => Some(own.revision.saturating_add(MARGIN)),
         };
-        let above = if config.revisions == Revisions::Rising {
+        let above = if config.raises_revisions() {
             last_served_revision.map(|last| last.max(other.revision).saturating_add(MARGIN))
         } else {
             None
@@ -158,7 +158,9 @@ impl Agent {
         }
         // From here on this agent's own writes change its duty, which must not interrupt it.
         self.state().known.switching = true;
-        root.restore_permissions().await.map_err(|error| kept_out(site, &error.to_string()))?;
+        root.restore_permissions(config.fence_switches_auth(site))
+            .await
+            .map_err(|error| kept_out(site, &error.to_string()))?;
         tracing::warn!(
             "writers of {site} have their permissions again: the switch that fenced them did not go on"
         );

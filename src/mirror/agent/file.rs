@@ -99,8 +99,8 @@ struct FileFields {
     site: Option<String>,
     agent: Option<AgentFields>,
     gives_up: Option<GivesUp>,
-    #[serde(default)]
-    revisions: Revisions,
+    revisions: Option<Revisions>,
+    clients_restart: Option<ClientsRestart>,
     #[serde(default)]
     mappings: Vec<MappingEntry>,
     #[serde(default)]
@@ -161,6 +161,7 @@ impl TryFrom<FileFields> for AgentConfig {
             site: one_of(("site", file.site), ("agent.site", file.agent.and_then(|agent| agent.site)))?,
             gives_up: file.gives_up,
             revisions: file.revisions,
+            clients_restart: file.clients_restart,
             last_active: file.last_active,
             agreed_term: file.agreed_term,
             mappings: file.mappings.into_iter().map(|mapping| mapping.0).collect(),
@@ -221,7 +222,7 @@ impl TryFrom<SiteFields> for SiteEntry {
         let external = external.map(|external| external.endpoints);
         let endpoints = one_of(("endpoints", endpoints), ("external.endpoints", external))?
             .ok_or_else(|| format!("the site {name} has no endpoints; add its client URLs"))?;
-        Ok(Self(Site { name, endpoints, credentials, client_role }))
+        Ok(Self(Site { name, endpoints, credentials, client_role, fence_switches_auth: false }))
     }
 }
 

@@ -7,6 +7,7 @@
 mod abort;
 mod acting;
 mod comparison;
+mod confirmations;
 mod copying;
 pub mod duty;
 pub mod engine_settings;
@@ -14,7 +15,8 @@ pub mod environment;
 mod expiry;
 mod failover;
 pub mod file;
-pub(crate) mod handover;
+pub(crate) mod follower_fence;
+mod handover;
 pub mod ignored;
 pub mod next_action;
 mod observer;

@@ -30,7 +30,7 @@ pub struct SiteKeys {
 pub enum NextAction {
     /// Copy with this configuration.
     Follow(Box<AgentConfig>),
-    /// Copy in the old direction: the file requests a switch, but names no fence.
+    /// Copy in the old direction: the file requests a switch, but its confirmation of stopped writers is void.
     NoFence(Box<AgentConfig>),
     /// Copy in the old direction: the file names the other site, but has done so since before the current one became
     /// active.
@@ -76,7 +76,7 @@ pub fn next_action(config: &AgentConfig, records: &[Option<SiteKeys>; 2], agreed
         // Writers need not wait for a silent follower that cannot have become active.
         let is_fenced_but_not_promoted =
             |record: &SiteKeys| record.site.role == SiteRole::Active && record.fenced && record.unsent;
-        let can_lift_fence = matches!(config.fence, Some(Fence::Roles { .. }));
+        let can_lift_fence = config.fences_roles();
         return match only_answering_site(config, records)
             .filter(|(.., record)| can_lift_fence && is_fenced_but_not_promoted(record))
         {
@@ -116,7 +116,7 @@ pub fn next_action(config: &AgentConfig, records: &[Option<SiteKeys>; 2], agreed
     // A user who has given up the active site has not stopped its writers.
     let confirmation_is_void = config.fence == Some(Fence::Manual)
         && config.gives_up.as_ref().is_some_and(|gives_up| gives_up.term >= from.site.term);
-    if file_names_follower && is_requested && has_fence(config, from.site.term) && !confirmation_is_void {
+    if file_names_follower && is_requested && !confirmation_is_void {
         return NextAction::Switch { old: config_with_active(active), to: other.clone() };
     }
     // This also covers a switch whose confirmation of stopped writers no longer applies.
@@ -128,11 +128,6 @@ pub fn next_action(config: &AgentConfig, records: &[Option<SiteKeys>; 2], agreed
         (true, false) => NextAction::NotAsked(config_with_active(active)),
         (false, _) => NextAction::Follow(config_with_active(active)),
     }
-}
-
-/// Whether the file has a fence for the switch that ends this term.
-fn has_fence(config: &AgentConfig, term: u64) -> bool {
-    config.fence.as_ref().is_some_and(|fence| fence.counts_in(term))
 }
 
 /// The active site and its follower, with their records; `None` if the records contradict each other.
@@ -222,13 +217,9 @@ fn action_after_promotion(
     if new_record.handled_active == to && old_record.term + 1 == new_record.term {
         return NextAction::Reverse { old, to: to.to_owned(), term: new_record.term };
     }
-    // A site that was given up returns without a fence, too: the approval covers what its writers have written. In a pair the
-    // other agent already sends users here, whatever this file says.
-    let has_or_needs_no_fence = config.gives_up.is_some()
-        || [old_record.term, new_record.term].into_iter().any(|term| has_fence(config, term));
-    // After a restore of the follower, or a realignment that was interrupted, the file need not have a fence.
-    let was_promoted_by_agent = new_record.handled_active == to || new_record.handled_active.is_empty();
-    if config.site.is_some() || (config.active == to && (has_or_needs_no_fence || was_promoted_by_agent)) {
+    // A site returns without a fence, too: the approval covers what its writers have written. In a pair the other agent already sends
+    // users here, whatever this file says.
+    if config.site.is_some() || config.active == to {
         return NextAction::Return { old, to: to.to_owned(), term: new_record.term };
     }
     NextAction::Follow(Box::new(config.clone()))

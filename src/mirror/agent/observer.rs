@@ -178,7 +178,13 @@ fn find_problem(
     let problem = |reason, message| Problem { reason, message };
     let incomplete = |what: String| problem(ProblemReason::PairIncomplete, what);
     match (situation.sight(site), situation.sight(other)) {
-        _ if situation.is_given_up(site) => return Some(Finding::Certain(given_up_problem(config, site))),
+        _ if situation.is_given_up(site) => {
+            return Some(Finding::Certain(given_up_problem(
+                config,
+                site,
+                situation.sight(site).records().is_some_and(|own| own.keys.fenced),
+            )));
+        }
         (Sight::Recorded(_), Sight::Recorded(_)) if situation.realignment_term().is_some() => {
             return Some(Finding::Certain(incomplete(format!(
                 "The records of {site} and {other} do not fit, as after a restore. Nothing is copied. Set the same active in \
@@ -262,12 +268,12 @@ fn not_copying_problem(config: &AgentConfig, active: &str, checkpoint: &Checkpoi
     Problem { reason: ProblemReason::PairIncomplete, message }
 }
 
-fn given_up_problem(config: &AgentConfig, site: &str) -> Problem {
+fn given_up_problem(config: &AgentConfig, site: &str, is_fenced: bool) -> Problem {
     let other = config.other(site);
     let message = format!(
         "{site} is given up, and {other} does not answer, which may be active by now. Applications here are sent to no \
          site{}. This ends when {other} answers. If {other} is the site that is lost, give up that one instead.",
-        if config.fences_roles() { ", and their roles are fenced" } else { ": stop those that still write" }
+        if is_fenced { ", and their roles are fenced" } else { ": stop those that still write" }
     );
     Problem { reason: ProblemReason::SiteGivenUp, message }
 }

@@ -27,14 +27,13 @@ pub(super) async fn complete_promotion(old: &AgentConfig, pair: &BothSides) -> R
             .await
             .map_err(unpublished_until("the waiters of its locks are in order"))?;
     }
-    let rises = old.revisions == Revisions::Rising;
-    let new = if rises { pair.new.strongest() } else { pair.new.own() };
+    let new = if old.raises_revisions() { pair.new.strongest() } else { pair.new.own() };
     let raised = async {
-        if rises {
+        if old.raises_revisions() {
             // The compaction removes the history that this needs.
             confirm_promotion(new).await?;
         }
-        revisions::raise(new, site, rises).await
+        revisions::raise(new, site, old).await
     };
     raised.await.map_err(unpublished_until("its revision is raised"))
 }
@@ -58,29 +57,27 @@ pub(super) async fn let_in(config: &AgentConfig, site: &Logins, name: &str) -> R
     if is_fenced_and_active == Some(false) {
         return Ok(());
     }
-    match writers(config, name)? {
-        Some(_) => {
-            if site.strongest().restore_permissions().await? {
-                tracing::info!("writers of {name} have their permissions again");
-            }
-            Ok(())
-        }
+    match site.strongest().restore_permissions(config.fence_switches_auth(name)).await {
+        Ok(true) => tracing::info!("writers of {name} have their permissions again"),
+        Ok(false) => {}
         // If a fence has removed permissions there, the records will show it once they can be read again.
-        None if is_fenced_and_active.is_none() => Ok(()),
-        None => {
+        Err(_) if is_fenced_and_active.is_none() && !matches!(config.fence, Some(Fence::Roles { .. })) => {}
+        Err(FenceError::Refused(why)) if !matches!(config.fence, Some(Fence::Roles { .. })) => {
             let message = format!(
-                "a switch removed permissions of the writers of {name}, but the file no longer has root's credentials \
-                 to restore them: add fence with its roles and root again"
+                "a fence removed permissions of the writers of {name}, but they cannot be restored ({why}): add fence with its roles and root again"
             );
-            Err(Problem { reason: ProblemReason::FenceRefused, message })
+            return Err(Problem { reason: ProblemReason::FenceRefused, message });
         }
+        Err(error) => return Err(error.into()),
     }
+    Ok(())
 }
 
 /// Starts the expiry of the new site's keys that had a lease at the old site, without waiting for the old site's sessions. On
 /// failure, [`expiry`](super::expiry) tries again.
 pub(super) async fn let_expire(old: &AgentConfig, pair: &BothSides) {
-    let expired = async { Ok::<_, SwitchError>(pair.new.own().expire_copies(&pair.keyspace()?).await?) };
+    let expired =
+        async { Ok::<_, SwitchError>(pair.new.own().expire_copies(&pair.keyspace()?, &Expiry::All).await?) };
     if let Err(error) = expired.await {
         tracing::warn!("keys of {} that had a lease do not expire yet: {error}", old.other(&old.active));
     }

@@ -1,4 +1,4 @@
-//! Keeps a mirror ready for a switch: checks regularly what would refuse one, and keeps the follower's revision ahead.
+//! Keeps a mirror ready for a switch: checks regularly what would refuse one, and pads the follower.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -30,9 +30,10 @@ const READY_CHECK_INTERVAL: Duration = Duration::from_mins(1);
 const NOT_READY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How often the gap of revisions is checked, and whether a readiness check is due.
 const GAP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// How long the revision of a formerly active site is left alone, so that its readers move to the new site with a revision that
-/// is compacted there.
-const FORMER_READERS_GRACE: Duration = Duration::from_mins(1);
+/// How often the padding checks the follower's space, and the permission to compact it.
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Percentage of the follower's quota up to which it is padded before a switchover is requested.
+const PADDED_PERCENT: i64 = 50;
 /// Leases whose keys a check reads, with one request each.
 const MAX_CHECKED_LEASES: usize = 256;
 
@@ -75,26 +76,51 @@ impl Agent {
                 continue;
             }
             let old = config.with_active(&active);
-            let (checked, warnings) = tokio::join!(self.find_obstacle(&old), lease_warnings(&old));
-            self.state().known.readiness = Some(Readiness { obstacle: checked.err(), warnings });
+            let readiness = self.find_readiness(&old, term).await;
+            self.state().known.readiness = Some(readiness);
             last_check = Some((term, Instant::now()));
         }
     }
 
+    async fn find_readiness(&self, old: &AgentConfig, term: u64) -> Readiness {
+        let pair = match self.both_sites(old) {
+            Ok(pair) => pair,
+            Err(problem) => return Readiness { obstacle: Some(problem), ..Readiness::default() },
+        };
+        let needed = self.find_needed_confirmations(old, &pair).await;
+        let confirmations: Vec<_> = needed.iter().map(|needed| needed.confirmation).collect();
+        let is_fenced = old.fences_roles() && !confirmations.contains(&Confirmation::WritersStopped);
+        let (checked, warnings) =
+            tokio::join!(self.find_obstacle(old, &pair, is_fenced), lease_warnings(old, is_fenced));
+        let missing = unconfirmed(old, term, needed);
+        let lacks_confirmation = || (!missing.is_empty()).then(|| unconfirmed_problem(old, term, &missing));
+        Readiness { obstacle: checked.err().or_else(lacks_confirmation), warnings, confirmations }
+    }
+
     /// Fails if a switch or the switch back would be refused, or would leave applications without a site to write to.
-    async fn find_obstacle(&self, old: &AgentConfig) -> Result<(), Problem> {
+    async fn find_obstacle(
+        &self,
+        old: &AgentConfig,
+        pair: &BothSides,
+        is_fenced: bool,
+    ) -> Result<(), Problem> {
         let from = &old.active;
         let to = old.other(&old.active);
-        let pair = self.both_sites(old)?;
-        let back = async {
-            list_writable(old, &pair.new, to).await.map_err(|Problem { reason, message }| Problem {
+        if !is_fenced {
+            return check_alarms(old, pair, false).await;
+        }
+        let (writable_at_active, back) =
+            tokio::join!(list_writable(old, &pair.old, from), list_writable(old, &pair.new, to));
+        let writable_at_active = writable_at_active?;
+        check_alarms(old, pair, true).await?;
+        let back = match back {
+            // The switch back needs a confirmation, which its own readiness shows.
+            Err(_) if old.has_default_fence() => return Ok(()),
+            back => back.map_err(|Problem { reason, message }| Problem {
                 reason,
                 message: format!("a switch back would be refused: {message}"),
-            })
+            }),
         };
-        let (writable_at_active, back) = tokio::join!(list_writable(old, &pair.old, from), back);
-        let writable_at_active = writable_at_active?;
-        self.check_sites(old, &pair).await?;
         let keyspace = pair.forward_keyspace()?;
         let Some((role, span)) = find_without_writer(&writable_at_active, &back?, &keyspace) else {
             return Ok(());
@@ -111,80 +137,85 @@ impl Agent {
 
     /// The checks before a switchover begins, which find a misconfiguration without stopping writers.
     pub(super) async fn may_switch(&self, old: &AgentConfig, pair: &BothSides) -> Result<(), Problem> {
-        list_writable(old, &pair.old, &old.active).await?;
-        self.check_sites(old, pair).await
+        let is_fenced = !old.are_writers_stopped(self.term_of(old));
+        if is_fenced {
+            list_writable(old, &pair.old, &old.active).await?;
+        }
+        check_alarms(old, pair, is_fenced).await
     }
 
-    /// Checks both sites' alarms, and that the revision can rise.
-    async fn check_sites(&self, old: &AgentConfig, pair: &BothSides) -> Result<(), Problem> {
-        let from = &old.active;
-        let to = old.other(from);
-        let (active_alarm, follower_alarm) = tokio::join!(read_alarm(&pair.old), read_alarm(&pair.new));
-        if let Some(alarm) = follower_alarm {
-            return Err(refusal_problem(format!(
-                "{to} takes no writes, because it has {}",
-                alarm.with_remedy()
-            )));
-        }
-        if let Some(alarm) = active_alarm
-            && old.fences_roles()
-        {
-            return Err(refusal_problem(format!(
-                "the fence cannot be recorded at {from}, because it has {}. To switch without that, stop the writers and set \
-                 the fence to Manual",
-                alarm.with_remedy()
-            )));
-        }
-        if old.revisions == Revisions::Rising {
-            let head = self.reading(to).revision;
-            if let Some(why) = too_large(to, head, head.saturating_add(self.gap(old).unwrap_or(0))) {
-                return Err(refusal_problem(why));
-            }
-            may_compact(pair.new.strongest()).await.map_err(|error| Problem {
-                reason: ProblemReason::SwitchRefused,
-                message: format!("revisions: Rising needs to compact {to}, which only root may do: {error}"),
-            })?;
-        }
-        Ok(())
-    }
-
-    /// Revisions that the follower lacks until it is a margin ahead of the active site.
-    pub(super) fn gap(&self, config: &AgentConfig) -> Option<i64> {
-        self.state().known.revision_gap(config)
-    }
-
-    /// Keeps the follower's revision ahead while the mirror copies. During a switchover (`is_switching`), it does not wait for the
-    /// follower's former readers to leave.
-    pub(super) async fn keep_revision_ahead(
+    /// Pads the follower up to the revision that it has copied (P7); with `adds_margin`, to above the active site.
+    pub(super) async fn pad_follower(
         &self,
         config: &AgentConfig,
         id: &MirrorId,
-        is_switching: bool,
+        adds_margin: &Cell<bool>,
     ) -> Infallible {
-        if config.revisions != Revisions::Rising {
+        if !config.raises_revisions() {
             return std::future::pending().await;
         }
         let follower = config.other(&config.active);
-        let site = self.site(config, id, follower);
+        let logins = self.logins(config, id, follower);
         let mut raised_to = 0;
+        let mut limit = 0;
+        let mut checked_at = None::<Instant>;
         loop {
             tokio::time::sleep(GAP_CHECK_INTERVAL).await;
-            let has_readers =
-                |(term, since): (u64, Instant)| term > FIRST_TERM && since.elapsed() < FORMER_READERS_GRACE;
-            let waits_for_readers = !is_switching && self.state().term_seen.is_none_or(has_readers);
-            let source = self.reading(&config.active);
             let own = self.reading(follower);
-            let head = own.revision.max(raised_to);
-            let goal = source.revision.saturating_add(MARGIN);
-            let is_exact_follower = own.sight.records().is_some_and(|own| !own.is_active() && own.is_exact);
-            if waits_for_readers || !is_exact_follower || !(1..=LARGEST_GAP).contains(&(goal - head)) {
+            if own.sight.records().is_none_or(Records::is_active) {
                 continue;
             }
-            match site.raise_revision(head, goal).await {
-                Ok(head) => raised_to = head,
-                Err(error) => tracing::debug!("the revision of {follower} was not raised: {error}"),
+            let head = own.revision.max(raised_to);
+            let copied = self
+                .shared_report
+                .read()
+                .view
+                .as_ref()
+                .filter(|view| view.exact)
+                .map_or(0, |view| view.revision);
+            let goal = if adds_margin.get() {
+                self.reading(&config.active).revision.saturating_add(MARGIN + HEADROOM)
+            } else {
+                copied - SLACK
+            };
+            if checked_at.is_none_or(|at| goal > head && at.elapsed() >= SPACE_CHECK_INTERVAL) {
+                let site = logins.strongest();
+                let Ok((may_compact, health)) = tokio::try_join!(may_compact(site), site.health()) else {
+                    continue;
+                };
+                checked_at = Some(Instant::now());
+                self.state().known.is_compaction_denied = !may_compact;
+                limit = if may_compact { head + spare_revisions(&health, PADDED_PERCENT) } else { 0 };
+            }
+            let is_reachable = goal - head <= LARGEST_GAP;
+            let goal = if adds_margin.get() { goal } else { goal.min(limit) };
+            if is_reachable && goal > head {
+                match logins.own().raise_revision(head, goal).await {
+                    Ok(head) => raised_to = head,
+                    Err(error) => tracing::debug!("the revision of {follower} was not raised: {error}"),
+                }
             }
         }
+    }
+}
+
+/// Fails if an alarm would refuse a switchover.
+async fn check_alarms(old: &AgentConfig, pair: &BothSides, is_fenced: bool) -> Result<(), Problem> {
+    let from = &old.active;
+    let (active_alarm, follower_alarm) = tokio::join!(read_alarm(&pair.old), read_alarm(&pair.new));
+    if let Some(alarm) = follower_alarm {
+        return Err(refusal_problem(format!(
+            "{} takes no writes, because it has {}",
+            old.other(from),
+            alarm.with_remedy()
+        )));
+    }
+    match active_alarm.filter(|_| is_fenced) {
+        Some(alarm) => Err(refusal_problem(format!(
+            "the fence cannot be recorded at {from}, because it has {}. To switch without that, stop the writers and set the fence to Manual",
+            alarm.with_remedy()
+        ))),
+        None => Ok(()),
     }
 }
 
@@ -200,13 +231,13 @@ async fn list_writable(
 
 /// The site's alarm. A site that does not answer, or refuses the credentials, is reported by the other checks.
 async fn read_alarm(site: &Logins) -> Option<Alarm> {
-    let errors = site.strongest().alarms().await.ok()?;
+    let errors = site.strongest().health().await.ok()?.errors;
     let has = |name: &str| errors.iter().any(|error| error.contains(name));
     if has("CORRUPT") { Some(Alarm::Corrupt) } else { has("NOSPACE").then_some(Alarm::NoSpace) }
 }
 
 /// What a switch would do to the active site's leased keys and locks.
-async fn lease_warnings(config: &AgentConfig) -> Vec<String> {
+async fn lease_warnings(config: &AgentConfig, is_fenced: bool) -> Vec<String> {
     let site = &config.active;
     let access = strongest_access(config, &config.active);
     let (Ok(id), Ok(back)) = (mirror_id(config), reverse_config(config)) else { return Vec::new() };
@@ -223,7 +254,7 @@ async fn lease_warnings(config: &AgentConfig) -> Vec<String> {
     match read.await {
         Ok((leases, status)) => {
             let renewals = match status {
-                _ if !config.fences_roles() => Renewals::Unfenced,
+                _ if !is_fenced => Renewals::Unfenced,
                 Some(status) if !checks_renewals(status.version()) => Renewals::Unchecked,
                 Some(_) | None => Renewals::Denied,
             };
@@ -234,7 +265,7 @@ async fn lease_warnings(config: &AgentConfig) -> Vec<String> {
              keys, or use a fence of roles."
         )],
         Err(_) => vec![format!(
-            "The leases of {site} could not be read, so it is not known which keys would expire early."
+            "The leases of {site} could not be read, so it is not known which locks a switchover protects."
         )],
     }
 }

@@ -80,10 +80,15 @@ impl Agent {
         let own_records = own.sight.records();
         let other_records = other_reading.sight.records();
         let above = other_reading.revision.saturating_add(revisions::MARGIN);
-        let rises = old.revisions == Revisions::Rising;
-        if rises && let Some(why) = revisions::too_large(site, own.revision, above) {
+        let obstacle = if old.raises_revisions() {
+            revisions::why_not_raised(pair.new.strongest(), site, own.revision, above).await?
+        } else {
+            None
+        };
+        let rises = old.raises_revisions() && obstacle.is_none();
+        if let (Some(Revisions::Rising), Some(why)) = (old.revisions, obstacle) {
             return Err(refusal_problem(format!(
-                "The records of {site} and {other} do not fit, as after a restore, and {why}."
+                "The records of {site} and {other} do not fit, as after a restore, and {why}. Or set revisions: Independent, and restart all clients afterwards."
             )));
         }
         let mut is_fenced = false;
@@ -92,7 +97,11 @@ impl Agent {
             let plan = plan_for_approval(&pair, other, term, Baseline::None).await?;
             if !self.check_approval(old, &plan) {
                 let gives_up = self.state().known.situation(old).failover(other);
-                let problem = mismatch_problem(old, own_records, other_records, &plan, gives_up.as_ref());
+                let mut problem = mismatch_problem(old, own_records, other_records, &plan, gives_up.as_ref());
+                if !rises {
+                    problem.message +=
+                        " Restart all clients afterwards, because the sites have unrelated revisions.";
+                }
                 return Ok(Some(Unapproved { problem, revision: plan.lost.revision }));
             }
             if is_fenced {

@@ -76,6 +76,8 @@ pub struct AgentFacts {
     pub ignored: BTreeMap<String, u64>,
     /// Why the newest content of the file cannot be read.
     pub file_error: Option<String>,
+    /// Whether the agent may not compact the follower.
+    pub is_compaction_denied: bool,
 }
 
 impl AgentFacts {
@@ -91,7 +93,8 @@ impl AgentFacts {
 
     pub(super) fn situation<'a>(&'a self, config: &'a AgentConfig) -> Situation<'a> {
         let sights = self.readings.each_ref().map(|reading| &reading.sight);
-        Situation { config, sights, remembered: self.published.as_ref() }
+        let revision_rises = config.raises_revisions() && !self.is_compaction_denied;
+        Situation { config, sights, remembered: self.published.as_ref(), revision_rises }
     }
 
     /// Whether the readings allow conclusions about the pair. A site that has not been read yet is not known to be silent.
@@ -115,11 +118,11 @@ impl AgentFacts {
             .then_some(active)
     }
 
-    /// Revisions that the follower lacks until it is as far ahead of the active site as the file asks.
+    /// Revisions by which the follower is behind the active site, beyond what the padding leaves.
     pub(super) fn revision_gap(&self, config: &AgentConfig) -> Option<i64> {
         let active = self.direction(config)?.site;
-        let margin = if config.revisions == Revisions::Rising { MARGIN } else { 0 };
-        let goal = self.reading(config, &active).revision.saturating_add(margin);
+        let slack = if config.raises_revisions() { SLACK } else { 0 };
+        let goal = self.reading(config, &active).revision - slack;
         Some(goal.saturating_sub(self.reading(config, config.other(&active)).revision).max(0))
     }
 
@@ -239,6 +242,10 @@ fn why_failover_is_refused(situation: &Situation) -> Option<Problem> {
              that, write {}.",
             new_gives_up?
         ),
+        (Verdict::RestartUnconfirmed, new_gives_up) => format!(
+            "{lost} is not given up yet, because {remaining} has unrelated revisions: a resumed watch would silently miss changes. Restart all clients after the failover, and confirm that with {}.",
+            new_gives_up?
+        ),
         (Verdict::Recorded, Some(new_gives_up)) => format!(
             "This givesUp was refused, because {lost} answered then or the term was another one, and a refusal is final. To \
              give up {lost} now, write {new_gives_up}."
@@ -326,6 +333,7 @@ fn observed_sites(config: &AgentConfig, report: &Report, known: &AgentFacts) -> 
             name: name.clone(),
             cluster_id: cluster.map(|id| id.to_string()),
             reachable: cluster.is_some() && trouble.is_none(),
+            fenced: reading.sight.records().is_some_and(|records| records.keys.fenced),
             message: message.map(|trouble| trouble.text.clone()),
         }
     };
@@ -514,7 +522,7 @@ pub fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
         ),
         Stop::Promoted => format!(
             "{follower} was promoted: clients write to it, and nothing is copied into it. The setting active is still {}: \
-                 set it to {follower}, with a fence.",
+                 set it to {follower}.",
             config.active
         ),
         Stop::SourceChanged { .. } | Stop::SourceRewound { .. } | Stop::PruneGuard { .. } => {

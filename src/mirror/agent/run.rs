@@ -67,8 +67,8 @@ pub(super) struct State {
     pub(super) attempt: Option<Attempt>,
     /// A switch that may keep writers out: the configuration of its old direction.
     pub(super) open_switch: Option<Box<AgentConfig>>,
-    /// The latest term, and when this agent first saw it.
-    pub(super) term_seen: Option<(u64, Instant)>,
+    /// The last file that had root's credentials, if the present one is later.
+    pub(super) last_with_root: Option<Box<AgentConfig>>,
     /// The term in which this agent has renewed the leases while it finished a switch.
     pub(super) renewed_in: Option<u64>,
 }
@@ -89,16 +89,12 @@ impl State {
         self.agreement.update(config, &records)
     }
 
-    /// Stores a reading of a site, and updates the published site and the term.
+    /// Stores a reading of a site, and updates the published site.
     pub(super) fn record_reading(&mut self, config: &AgentConfig, site: &str, reading: Reading) {
         config.of_site(site, self.known.readings.each_mut()).update(reading);
         // The first site alone may name an active site that the second one is about to contradict.
         if self.known.readings.iter().all(|reading| reading.at.is_some()) {
             self.known.published = self.known.situation(config).published();
-        }
-        let term = self.known.published.as_ref().map(|active| active.term);
-        if term != self.term_seen.map(|(term, _)| term) {
-            self.term_seen = term.map(|term| (term, Instant::now()));
         }
     }
 }
@@ -128,7 +124,7 @@ impl Agent {
             agreement: Agreement::default(),
             attempt: None,
             open_switch: None,
-            term_seen: None,
+            last_with_root: None,
             renewed_in: None,
         };
         Self { shared_report, environment, state: Arc::new(Mutex::new(state)) }
@@ -311,7 +307,10 @@ impl Agent {
         known.plan = None;
         // The records will say whether a switch that was under way has ended.
         known.switching = false;
-        state.config = config;
+        let former = std::mem::replace(&mut state.config, config);
+        if matches!(former.fence, Some(Fence::Roles { .. })) {
+            state.last_with_root = Some(Box::new(former));
+        }
     }
 
     /// Resolves when the agent's duty has changed. It does not resolve during a switchover, whose own steps change the records, nor
@@ -364,7 +363,8 @@ impl Agent {
                 never = Box::pin(self.end_former_leases(config)), if tasks == Tasks::All => match never {},
             }
         }
-        if config.fence.is_none()
+        let had_root = self.state().open_switch.as_ref().is_some_and(|old| !old.has_default_fence());
+        if (had_root && config.has_default_fence())
             || config.sites.iter().any(|site| engine_settings::writers(config, &site.name).is_err())
         {
             // Only the former file has root's credentials. If this fails, the records still show the fence.

@@ -30,12 +30,8 @@ use crate::switchover::site::BothSides;
 use crate::switchover::steps::{self, Attempt, Compared, KEPT_OUT, Promotion};
 use crate::text::shown;
 
-/// How often the agent checks whether the follower's revision has been raised.
-const GAP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a promotion is tried.
 const MAX_PROMOTION_ATTEMPTS: u32 = 3;
-/// Largest gap of revisions at which the comparison begins.
-const MAX_GAP_FOR_COMPARISON: i64 = 2_000;
 /// Largest gap of revisions at which writers are fenced. With a larger one they would wait for several seconds.
 const MAX_GAP_FOR_FENCE: i64 = 10_000;
 
@@ -53,6 +49,8 @@ pub(super) struct Switchover<'a> {
     pub(super) writers: Option<Writers>,
     /// When the agent began to keep writers out.
     pub(super) closed_at: Cell<Option<Instant>>,
+    /// Whether the follower is being raised above the old site.
+    adds_margin: Cell<bool>,
 }
 
 /// The result of Verify: the sites were equal a moment ago, and the follower gets new changes quickly.
@@ -90,18 +88,19 @@ impl<'a> Switchover<'a> {
             to: old.other(&old.active),
             keyspace: pair.forward_keyspace()?,
             pair,
-            writers: writers(old, &old.active)?,
+            writers: writers(old, &old.active)?.filter(|_| !old.are_writers_stopped(agent.term_of(old))),
             closed_at: Cell::new(None),
+            adds_margin: Cell::new(false),
         })
     }
 
     /// Runs all steps, until the new site is active and the old one follows it.
     pub(super) async fn run(&self) -> Result<(), Problem> {
-        let attempt = self.begin().await?;
+        let (attempt, rises) = self.begin().await?;
         // The engine keeps running during the fence, because a restart would keep writers waiting.
         let drained = self
             .while_copying(Box::pin(async {
-                let verified = self.verify().await?;
+                let verified = self.verify(rises).await?;
                 let fenced = self.fence(verified).await?;
                 self.drain(fenced).await
             }))
@@ -114,59 +113,70 @@ impl<'a> Switchover<'a> {
         self.reverse(promoted, drained.handover.as_ref()).await
     }
 
-    /// The first part of Verify: finds a misconfiguration without stopping writers, and cancels all earlier attempts.
-    async fn begin(&self) -> Result<Attempt, Problem> {
+    /// The first part of Verify: finds a misconfiguration without stopping writers, and cancels all earlier attempts. Also returns
+    /// whether the revision can rise.
+    async fn begin(&self) -> Result<(Attempt, bool), Problem> {
         self.agent.begin_anew(&self.old.active, self.to);
         self.agent.step(Step::Verify);
         self.agent.may_switch(self.old, &self.pair).await?;
+        let obstacle = self.agent.why_revision_cannot_rise(self.old, &self.pair).await?;
+        if let Some(why) =
+            obstacle.as_ref().filter(|_| !self.old.do_clients_restart(self.agent.term_of(self.old) + 1))
+        {
+            return Err(refusal_problem(why.clone()));
+        }
         let attempt = Attempt::begin(self.pair.new.own()).await?;
         if self.writers.is_some() {
             attempt.write_unsent(&self.pair).await?;
             self.agent.state().attempt = Some(attempt.clone());
             // An earlier agent may have left writers fenced. They must not wait for the comparison of all keys.
-            self.pair.old.strongest().restore_permissions().await?;
+            self.pair
+                .old
+                .strongest()
+                .restore_permissions(self.old.fence_switches_auth(&self.old.active))
+                .await?;
         }
-        Ok(attempt)
+        Ok((attempt, obstacle.is_none()))
     }
 
     /// Verify: does all that takes long while clients still write.
-    async fn verify(&self) -> Result<Verified, Problem> {
-        let too_slow =
-            || refusal_problem("the follower's revision is not raised as fast as clients write".to_owned());
-        let raised = async {
-            while self.revision_gap().is_none_or(|gap| gap >= MAX_GAP_FOR_COMPARISON) {
-                tokio::time::sleep(GAP_POLL_INTERVAL).await;
-            }
-            Ok(())
-        };
-        within_drain_limit(raised).await.map_err(|_| too_slow())?;
+    async fn verify(&self, rises: bool) -> Result<Verified, Problem> {
         // A requested resync may be what the switchover needs.
         if self.agent.run_request(self.old)?.settings.resync {
             within_drain_limit(self.wait_until_copied(0)).await?;
         }
         let equal = Equal::of(&self.compare_all_keys().await?);
         let handover = Box::pin(handover::prepare_handover(self.old, &self.pair)).await?;
+        if rises {
+            within_drain_limit(self.add_margin()).await?;
+        }
         let equal = within_drain_limit(self.catch_up(equal)).await?;
-        if self.revision_gap().is_some_and(|gap| gap > MAX_GAP_FOR_FENCE) {
-            return Err(too_slow());
+        if rises && self.revision_gap() > MAX_GAP_FOR_FENCE {
+            return Err(refusal_problem(
+                "the follower's revision is not raised as fast as clients write".to_owned(),
+            ));
         }
         Ok(Verified { equal, handover })
+    }
+
+    /// Raises the follower above the old site. That comes late, because its readers could not move to the old site afterwards.
+    async fn add_margin(&self) -> Result<(), Problem> {
+        let (old, new) = (self.pair.old.own(), self.pair.new.own());
+        let (source, follower) = tokio::try_join!(old.read_revision(), new.read_revision())?;
+        new.raise_revision(follower, source.saturating_add(MARGIN + HEADROOM)).await?;
+        self.adds_margin.set(true);
+        self.agent.read_sites(self.old, self.pair.id()).await;
+        Ok(())
     }
 
     /// Fence: keeps writers out of the old site.
     async fn fence(&self, verified: Verified) -> Result<Fenced, Problem> {
         self.agent.step(Step::Fence);
-        let removed = match (&self.old.fence, &self.writers) {
-            (Some(Fence::Roles { .. }), Some(writers)) => {
-                self.closed_at.set(Some(Instant::now()));
-                let removed = async { Ok(self.pair.old.strongest().remove_permissions(writers).await?) };
-                Some(self.within_fence_deadline(removed).await?)
-            }
-            // The user has confirmed that the writers are stopped.
-            (Some(Fence::Manual | Fence::Stopped { .. }), None) => None,
-            (_, _) => return Err(refusal_problem("there is no fence".to_owned())),
-        };
-        Ok(Fenced { verified, removed })
+        let Some(writers) = &self.writers else { return Ok(Fenced { verified, removed: None }) };
+        self.closed_at.set(Some(Instant::now()));
+        let removed =
+            async { Ok(self.pair.old.strongest().remove_permissions(writers, Purpose::KeepsAllOut).await?) };
+        Ok(Fenced { verified, removed: Some(self.within_fence_deadline(removed).await?) })
     }
 
     /// Drain: confirms the fence, hands the leases over, and waits until the follower has the last writes.
@@ -175,7 +185,9 @@ impl<'a> Switchover<'a> {
         let Fenced { verified: Verified { equal, mut handover }, removed } = fenced;
         let confirmed = async {
             let (Some(writers), Some(removed)) = (&self.writers, &removed) else { return Ok(()) };
-            self.pair.old.strongest().confirm_fence(writers, removed).await
+            let old = self.pair.old.strongest();
+            old.confirm_fence(writers, removed).await?;
+            old.check_fence(writers).await
         };
         let handed_over = async {
             let Some(handover) = &mut handover else { return Ok(()) };
@@ -302,30 +314,26 @@ impl<'a> Switchover<'a> {
         tokio::select! {
             biased;
             done = steps => done,
-            never = self.agent.keep_revision_ahead(self.old, self.pair.id(), true) => match never {},
+            never = self.agent.pad_follower(self.old, self.pair.id(), &self.adds_margin) => match never {},
             ended = self.agent.mirror(request) => Err(refusal_problem(format!("the mirror ended: {ended:?}"))),
         }
     }
 
-    /// Revisions that must still be added to the follower; `None` while that is not known.
-    fn revision_gap(&self) -> Option<i64> {
-        if self.old.revisions == Revisions::Rising { self.agent.gap(self.old) } else { Some(0) }
+    /// Revisions that the follower lacks until it is a margin ahead.
+    fn revision_gap(&self) -> i64 {
+        self.agent.reading(&self.old.active).revision.saturating_add(MARGIN)
+            - self.agent.reading(self.to).revision
     }
 
     /// The revision to which the new site must be raised before it is published; `None` if nothing must come before that.
     fn required_revision(&self, drained: &Drained, compared: &Compared) -> Option<i64> {
-        match self.old.revisions {
-            Revisions::Rising => {
-                let marked = drained.last_writes.as_ref().map_or(0, |last| last.changes.through);
-                let head =
-                    marked.max(compared.verdict.revision).max(self.agent.reading(&self.old.active).revision);
-                Some(head.saturating_add(MARGIN))
-            }
+        if !self.adds_margin.get() {
             // No agent publishes a site while its opening has a revision, and its queues must be put in order first.
-            Revisions::Independent => {
-                drained.handover.as_ref().is_some_and(Handover::has_queues).then_some(0)
-            }
+            return drained.handover.as_ref().is_some_and(Handover::has_queues).then_some(0);
         }
+        let marked = drained.last_writes.as_ref().map_or(0, |last| last.changes.through);
+        let head = marked.max(compared.verdict.revision).max(self.agent.reading(&self.old.active).revision);
+        Some(head.saturating_add(MARGIN))
     }
 
     /// Fails if a key was put at the old site after `since`. A user's confirmation is no fence: a remaining writer would lose

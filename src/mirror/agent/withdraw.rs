@@ -7,7 +7,7 @@ use crate::switchover::loss;
 use crate::switchover::permissions::{FenceError, Writers};
 use crate::switchover::site::Logins;
 
-/// Keeps writers out of a site that must not be written to, if the file has a fence of roles. Deletes the site's key
+/// Keeps writers out of a site that must not be written to, as far as a fence of roles can. Deletes the site's key
 /// `unsent` in any case.
 pub(super) async fn keep_writers_out(config: &AgentConfig, site: &Logins, name: &str) -> Result<(), Problem> {
     let failed = |problem: Problem| Problem {
@@ -22,11 +22,22 @@ pub(super) async fn keep_writers_out(config: &AgentConfig, site: &Logins, name: 
     // With this key, the fence would look like that of a switch which can be cancelled.
     loss::clear_unsent(root).await.map_err(|error| failed(error.into()))?;
     let Some(writers) = writers else { return Ok(()) };
-    let fence = async || root.confirm_fence(&writers, &root.remove_permissions(&writers).await?).await;
+    let fence = async || {
+        let removed = root.remove_permissions(&writers, Purpose::Withdraws).await?;
+        if removed.closure.record.taken.is_empty() && writers.is_default {
+            return Ok(());
+        }
+        root.confirm_fence(&writers, &removed).await?;
+        root.check_fence(&writers).await
+    };
     let mut fenced = fence().await;
     // Both agents of a pair may fence the site at the same time. The second try finds the other agent's record.
     if matches!(fenced, Err(FenceError::Failed(_))) {
         fenced = fence().await;
     }
-    fenced.map_err(|error| failed(error.into()))
+    match fenced {
+        // No user has asked for this fence, and an approval covers what the site's writers write.
+        Err(FenceError::Refused(_)) if writers.is_default => Ok(()),
+        fenced => fenced.map_err(|error| failed(error.into())),
+    }
 }

@@ -19,8 +19,8 @@ use crate::keyspace::{Keyspace, Side};
 
 /// Deadline for all leases of one request on one side: a lease lives at least 2 s, and usually far longer.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Number of concurrent lease requests.
-const MAX_CONCURRENT_REQUESTS: usize = 16;
+/// Number of concurrent lease requests. Changes wait for them, also if each key has a lease of its own.
+const MAX_CONCURRENT_REQUESTS: usize = 128;
 /// TTL of a target lease that the source no longer has. The deletes of its keys will arrive soon.
 const ORPHAN_TTL_SECONDS: i64 = 60;
 
@@ -81,6 +81,10 @@ impl Lessor {
                 LeaseRequest::Keep(ids) => {
                     let (kept, failure) = keep_leases_alive(&target, ids).await;
                     (LeaseAnswer::Kept(kept), failure)
+                }
+                LeaseRequest::ReadTtls(ids) => {
+                    let (ttls, failure) = read_ttls(&source, ids).await;
+                    (LeaseAnswer::Ttls(ttls), failure)
                 }
                 LeaseRequest::FindExpired(ids) => {
                     let (gone, revision, failure) = check_expiry(&source, key, ids).await;
@@ -220,8 +224,7 @@ async fn check_expiry(source: &SideClient, key: Vec<u8>, ids: Vec<i64>) -> (Vec<
     if let Err(failure) = source.read(key.clone()).await {
         return (Vec::new(), 0, Some(failure));
     }
-    let ttl_of = |mut leases: LeaseClient, id| async move { Ok((id, read_ttl(&mut leases, id).await?)) };
-    let (ttls, failure) = source.request_each(ids, ttl_of).await;
+    let (ttls, failure) = read_ttls(source, ids).await;
     match source.read(key).await {
         Ok(revision) => {
             let gone = ttls.iter().filter(|(_, seconds)| *seconds == 0).map(|(id, _)| *id);
@@ -229,6 +232,14 @@ async fn check_expiry(source: &SideClient, key: Vec<u8>, ids: Vec<i64>) -> (Vec<
         }
         Err(failure) => (Vec::new(), 0, Some(failure)),
     }
+}
+
+async fn read_ttls(side: &SideClient, ids: Vec<i64>) -> PartialAnswers<(i64, i64)> {
+    side.request_each(
+        ids,
+        |mut leases: LeaseClient, id| async move { Ok((id, read_ttl(&mut leases, id).await?)) },
+    )
+    .await
 }
 
 /// Renews a lease; `false` if it does not exist.

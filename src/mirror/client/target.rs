@@ -30,9 +30,6 @@ const PAGE_DEADLINE: Duration = Duration::from_secs(30);
 const MIN_BYTES_PER_SECOND: u64 = 16 << 10;
 /// Maximum number of holding leases that are granted at the same time.
 const MAX_CONCURRENT_GRANTS: usize = 32;
-/// The longest TTL that etcd grants: 285 years.
-pub(crate) const HOLDING_SECONDS: i64 = 9_000_000_000;
-
 pub(crate) struct Target {
     access: Access,
     id: MirrorId,
@@ -146,9 +143,9 @@ async fn send_command(
             let gap = check_gap(&client, id, keyspace, from, through).await?;
             Ok(Event::GapChecked(number, gap))
         }
-        Command::GrantHoldingLease => {
-            grant_holding_leases(&client, id.holding_leases()).await.map(|()| Event::HoldingLeaseGranted)
-        }
+        Command::GrantHoldingLease(class) => grant_holding_leases(&client, id.holding_leases(), class)
+            .await
+            .map(|()| Event::HoldingLeaseGranted),
         Command::SampleSource { .. }
         | Command::ReadSource(..)
         | Command::Watch { .. }
@@ -160,16 +157,16 @@ async fn send_command(
 }
 
 /// Grants the holding leases that do not exist yet.
-async fn grant_holding_leases(client: &Client, holding: HoldingLeases) -> Result<(), Error> {
+async fn grant_holding_leases(client: &Client, holding: HoldingLeases, class: TtlClass) -> Result<(), Error> {
     // If the user may not list leases, a grant is sent for each holding lease.
     let existing = with_deadline(client.lease_client().leases()).await;
     let existing: BTreeSet<i64> =
         existing.map(|existing| existing.leases().iter().map(LeaseStatus::id).collect()).unwrap_or_default();
-    let missing = holding.ids().filter(|id| !existing.contains(id)).map(|id| {
+    let missing = holding.ids(class).filter(|id| !existing.contains(id)).map(|id| {
         let mut leases = client.lease_client();
         async move {
             let options = LeaseGrantOptions::new().with_id(id);
-            match with_deadline(leases.grant(HOLDING_SECONDS, Some(options))).await {
+            match with_deadline(leases.grant(class.holding_seconds(), Some(options))).await {
                 Err(error) if classify(&error) == Some(EtcdError::LeaseExists) => Ok(()),
                 granted => granted.map(drop),
             }
@@ -301,7 +298,7 @@ fn to_etcd_op(node: Node, holding: HoldingLeases) -> TxnOp {
         Node::Put { key, value, lease } => {
             let id = match lease {
                 Lease::None => None,
-                Lease::Holding => Some(holding.of(&key)),
+                Lease::Holding(class) => Some(holding.of(&key, class)),
                 Lease::Same(id) => Some(id),
             };
             TxnOp::put(key, value, id.map(|id| PutOptions::new().with_lease(id)))

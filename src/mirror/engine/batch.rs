@@ -56,7 +56,7 @@ impl KeyChange {
         let is_skipped = self.lease != 0 && leases == LeasePolicy::Skip;
         let kept = if is_skipped { None } else { self.value.as_ref() };
         Some(match kept {
-            Some(value) => Op::Put { key, value: value.clone(), lease: leases.of(self.lease) },
+            Some(value) => Op::Put { key, value: value.clone(), lease: Lease::of_source(self.lease) },
             None => Op::Delete(key),
         })
     }
@@ -275,13 +275,13 @@ mod tests {
     }
 
     #[test]
-    fn a_leased_key_gets_a_holding_lease_or_its_own_or_is_left_out() {
+    fn a_leased_key_keeps_its_lease_or_is_left_out() {
         let change = KeyChange { lease: 7, ..put("a", "1") };
         let keyspace = Config::whole().keyspace().unwrap();
         let lease = |leases| change.op(&keyspace, leases).unwrap().lease();
         assert_eq!(
             (lease(LeasePolicy::Strip), lease(LeasePolicy::Recreate)),
-            (Lease::Holding, Lease::Same(7))
+            (Lease::Same(7), Lease::Same(7))
         );
         assert_eq!(put("a", "1").op(&keyspace, LeasePolicy::Recreate).unwrap().lease(), Lease::None);
         assert_eq!(change.op(&keyspace, LeasePolicy::Skip), Some(Op::Delete(b"a".to_vec())));

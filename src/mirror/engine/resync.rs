@@ -258,10 +258,10 @@ impl Owned {
 
 impl Differing {
     /// The operation that makes the target's key equal to the source's.
-    pub(crate) fn remedy(self, leases: LeasePolicy) -> Op {
+    pub(crate) fn remedy(self) -> Op {
         match self.difference {
             Difference::Missing(entry) | Difference::Differing(entry) => {
-                Op::Put { key: self.target, value: entry.value, lease: leases.of(entry.lease) }
+                Op::Put { key: self.target, value: entry.value, lease: Lease::of_source(entry.lease) }
             }
             Difference::Extra => Op::Delete(self.target),
         }

@@ -3,7 +3,7 @@
 //! etcd applies `--max-txn-ops` to each level: a transaction nested in a level of `n` operations may have `max - n`. So
 //! nested transactions hold thousands of operations with the default limit of 128, and are still a single revision.
 
-pub use quorate_report::mirror::leases::Lease;
+pub use quorate_report::mirror::leases::{Lease, TtlClass};
 
 /// A condition of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,6 +132,14 @@ impl Op {
             Self::Put { lease, .. } => *lease,
             Self::IfUnchanged(_, op) => op.lease(),
             Self::Delete(_) => Lease::None,
+        }
+    }
+
+    pub(crate) fn set_lease(&mut self, new: Lease) {
+        match self {
+            Self::Put { lease, .. } => *lease = new,
+            Self::IfUnchanged(_, op) => op.set_lease(new),
+            Self::Delete(_) => {}
         }
     }
 

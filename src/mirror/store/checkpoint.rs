@@ -211,6 +211,9 @@ pub struct SiteRecord {
     /// removed once the revisions between it and the promotion, if there are any, are found free of such changes, too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unchecked_after: Option<i64>,
+    /// Whether the site is to be fenced as long as it follows. Formats 1 to 5 fence only in a switchover.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_only: bool,
 }
 
 impl SiteRecord {
@@ -223,6 +226,7 @@ impl SiteRecord {
             active_since: None,
             peer_revision: None,
             unchecked_after: None,
+            read_only: role == SiteRole::Follower,
         }
     }
 

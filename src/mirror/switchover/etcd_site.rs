@@ -218,9 +218,14 @@ impl Site for EtcdSite {
     }
 
     /// A request for the alarms would go through etcd's log.
-    fn alarms(&self) -> Reply<'_, Vec<String>> {
-        self.send_within(DEADLINE, async |client| {
-            Ok(read_status(&client).await?.map(|status| status.errors().to_vec()).unwrap_or_default())
+    fn health(&self) -> Reply<'_, Health> {
+        let health = |status: StatusResponse| Health {
+            errors: status.errors().to_vec(),
+            used_bytes: status.raft_used_db_size(),
+            quota_bytes: status.db_size_quota(),
+        };
+        self.send_within(DEADLINE, async move |client| {
+            Ok(read_status(&client).await?.map(health).unwrap_or_default())
         })
     }
 
@@ -228,9 +233,13 @@ impl Site for EtcdSite {
         Box::pin(permissions::list_writable(writers))
     }
 
-    fn remove_permissions<'a>(&'a self, writers: &'a Writers) -> Reply<'a, Removed, FenceError> {
+    fn remove_permissions<'a>(
+        &'a self,
+        writers: &'a Writers,
+        purpose: Purpose<'a>,
+    ) -> Reply<'a, Removed, FenceError> {
         self.disconnect();
-        Box::pin(permissions::remove_permissions(writers))
+        Box::pin(permissions::remove_permissions(writers, purpose))
     }
 
     fn confirm_fence<'a>(&'a self, writers: &'a Writers, removed: &'a Removed) -> Reply<'a, (), FenceError> {
@@ -241,9 +250,9 @@ impl Site for EtcdSite {
         Box::pin(permissions::holds(writers))
     }
 
-    fn restore_permissions(&self) -> Reply<'_, bool, FenceError> {
+    fn restore_permissions(&self, turns_auth_off: bool) -> Reply<'_, bool, FenceError> {
         self.disconnect();
-        Box::pin(permissions::give_back(&self.access, &self.id))
+        Box::pin(permissions::give_back(&self.access, &self.id, turns_auth_off))
     }
 
     /// A follower is raised whenever its source has moved, which would cost a login each time.
@@ -258,7 +267,7 @@ impl Site for EtcdSite {
         })
     }
 
-    fn list_sessions<'a>(&'a self, keyspace: &'a Keyspace) -> Reply<'a, Vec<i64>> {
+    fn list_sessions<'a>(&'a self, keyspace: &'a Keyspace) -> Reply<'a, Vec<LeaseInfo>> {
         self.send(async |client| match sessions::list_sessions(&client, &self.id, keyspace).await {
             Err(error) if is_unlistable(&error) => {
                 let error = self.located(RequestError::etcd(&error));
@@ -273,9 +282,9 @@ impl Site for EtcdSite {
         self.send(async |client| sessions::revoke_empty(&client, None, &self.id, keyspace).await.map(drop))
     }
 
-    fn expire_copies<'a>(&'a self, keyspace: &'a Keyspace) -> Reply<'a, ()> {
+    fn expire_copies<'a>(&'a self, keyspace: &'a Keyspace, expiry: &'a Expiry) -> Reply<'a, ()> {
         self.send(async |client| {
-            expire_held_keys(&client, &self.id, &keyspace.spans(Side::Source)).await.map(drop)
+            expire_held_keys(&client, &self.id, &keyspace.spans(Side::Source), expiry).await.map(drop)
         })
     }
 

@@ -12,6 +12,8 @@
 //!   the first change, and deleted after the last one.
 //! - **Invariant (F2), the fence holds:** a site counts as fenced only after etcd's users and roles were read again after the
 //!   last change, and no user can write a mirrored key except those with the role `root` and the mirror itself.
+//! - **Invariant (F4), other keys stay writable:** the rest of each removed permission is granted by itself. The key `grants` lists
+//!   these rests, and is written and deleted together with the key `fence`. An agent of format 5 refuses more fields in that key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,9 +48,50 @@ pub struct FenceRecord {
     pub taken: Vec<RevokedPermission>,
 }
 
+/// A range of keys, as text.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct TextRange {
+    key: String,
+    end: String,
+}
+
+/// A permission to write that a fence grants, for keys which it does not close.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Rest {
+    pub role: String,
+    pub range: TextRange,
+    /// Whether the role had a permission to read exactly this range.
+    pub could_read: bool,
+}
+
+/// Value of the key `grants`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grants {
+    /// The keys that the fence closes.
+    pub closed: BTreeSet<TextRange>,
+    /// Every rest that was granted or will be granted.
+    pub rests: BTreeSet<Rest>,
+}
+
+/// All that a fence changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Closure {
+    pub record: FenceRecord,
+    pub grants: Grants,
+}
+
+/// A role's permission for exactly one range; without a kind, that the role has none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Setting {
+    pub role: String,
+    pub range: Range,
+    pub kind: Option<PermissionKind>,
+}
+
 /// Users, roles and permissions of an etcd cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Book {
+pub struct Book {
     /// Roles of each user.
     pub users: BTreeMap<String, Vec<String>>,
     /// Permissions of each role: the roles of all users, and the named ones that exist.
@@ -64,7 +107,7 @@ pub struct Fenced<'a> {
     pub roles: &'a [String],
     /// The mirror's own user, if it has one. That user must be able to write later.
     pub own: Option<&'a str>,
-    /// Mirrored key ranges of the fenced site.
+    /// The key ranges to close.
     pub spans: &'a [Span],
 }
 
@@ -86,14 +129,22 @@ fn span_of(range: &Range) -> Span {
     Span { start, end }
 }
 
-/// The intersection of two spans.
-fn intersect_spans(one: &Span, other: &Span) -> Option<Span> {
-    let start = (&one.start).max(&other.start).clone();
-    let end = match (&one.end, &other.end) {
-        (Some(one), Some(other)) => Some(one.min(other).clone()),
-        (end, None) | (None, end) => end.clone(),
-    };
-    end.as_ref().is_none_or(|end| start < *end).then_some(Span { start, end })
+fn range_of(span: &Span) -> Range {
+    Range { key: span.start.clone(), end: span.range_end() }
+}
+
+/// The keys of the source that a fence closes: the mapped ones, except whole ranges of ignored keys.
+pub fn closed_spans(keyspace: &Keyspace) -> Vec<Span> {
+    let ignored: Vec<Range> = keyspace.ignored_spans(Side::Source).iter().map(range_of).collect();
+    let closed = keyspace.spans(Side::Source).into_iter().flat_map(|span| range_of(&span).without(&ignored));
+    let mut closed: Vec<Span> = closed.map(|range| span_of(&range)).collect();
+    // A pattern may also cover the mirrors' own keys.
+    if keyspace.spans(Side::Source).iter().any(|span| span.contains(OWN_KEYS))
+        && !closed.iter().any(|span| span.contains(OWN_KEYS))
+    {
+        closed.push(Span::of_prefix(OWN_KEYS));
+    }
+    closed
 }
 
 fn is_within(inner: &Span, outer: &Span) -> bool {
@@ -110,10 +161,7 @@ fn can_write(grant: &Grant, spans: &[Span]) -> bool {
     let own = Span::of_prefix(OWN_KEYS);
     let granted = span_of(&grant.range);
     grant.kind != PermissionKind::Read
-        && spans
-            .iter()
-            .filter_map(|span| intersect_spans(span, &granted))
-            .any(|shared| !is_within(&shared, &own))
+        && spans.iter().filter_map(|span| span.intersection(&granted)).any(|shared| !is_within(&shared, &own))
 }
 
 /// A role of the source, and its range, if no application can write any of those keys at the target.
@@ -125,9 +173,8 @@ pub(crate) fn find_without_writer<'a>(
     source.iter().find(|(_, span)| {
         let copies =
             keyspace.next(Some(&span.start)).and_then(|place| keyspace.opposite(place, span, Side::Source));
-        copies.is_some_and(|copies| {
-            target.iter().all(|(_, writable)| intersect_spans(&copies, writable).is_none())
-        })
+        copies
+            .is_some_and(|copies| target.iter().all(|(_, writable)| copies.intersection(writable).is_none()))
     })
 }
 
@@ -179,7 +226,122 @@ impl FenceRecord {
     }
 }
 
+impl TextRange {
+    fn of(range: &Range) -> Self {
+        Self { key: shown(&range.key), end: shown(&range.end) }
+    }
+
+    /// The range; `None` if the record was edited.
+    pub(crate) fn range(&self) -> Option<Range> {
+        Some(Range { key: read(&self.key)?, end: read(&self.end)? })
+    }
+}
+
+impl Closure {
+    /// The changes of both closures. A record must list them while the one replaces the other.
+    #[must_use]
+    pub fn with(mut self, other: &Self) -> Self {
+        self.grants.closed.extend(other.grants.closed.iter().cloned());
+        self.grants.rests.extend(other.grants.rests.iter().cloned());
+        Self { record: self.record.with(other.record.taken.clone()), ..self }
+    }
+
+    /// The changes that `other` does not make.
+    #[must_use]
+    pub fn without(mut self, other: &Self) -> Self {
+        let is_same = |one: &RevokedPermission, other: &RevokedPermission| {
+            one.role == other.role && one.range() == other.range()
+        };
+        self.record.taken.retain(|taken| !other.record.taken.iter().any(|kept| is_same(taken, kept)));
+        self.grants.rests.retain(|rest| {
+            !other.grants.rests.iter().any(|kept| kept.role == rest.role && kept.range == rest.range)
+        });
+        self
+    }
+
+    /// The settings that close the fence, in order. The rests come first, so that their keys can be written throughout.
+    pub fn closing(&self) -> Vec<Setting> {
+        let granted = |rest: &Rest| {
+            Some(if rest.could_read { PermissionKind::ReadWrite } else { PermissionKind::Write })
+        };
+        self.rest_settings(granted).chain(self.taken_settings(RevokedPermission::rest)).collect()
+    }
+
+    /// The settings that lift the fence, in order.
+    pub fn lifting(&self) -> Vec<Setting> {
+        let before = |rest: &Rest| rest.could_read.then_some(PermissionKind::Read);
+        self.taken_settings(|taken| Some(taken.kind)).chain(self.rest_settings(before)).collect()
+    }
+
+    fn taken_settings(
+        &self,
+        kind: fn(&RevokedPermission) -> Option<PermissionKind>,
+    ) -> impl Iterator<Item = Setting> {
+        self.record.taken.iter().filter_map(move |taken| {
+            Some(Setting { role: taken.role.clone(), range: taken.range()?, kind: kind(taken) })
+        })
+    }
+
+    fn rest_settings(&self, kind: fn(&Rest) -> Option<PermissionKind>) -> impl Iterator<Item = Setting> {
+        self.grants.rests.iter().filter_map(move |rest| {
+            Some(Setting { role: rest.role.clone(), range: rest.range.range()?, kind: kind(rest) })
+        })
+    }
+}
+
 impl Book {
+    /// Changes the permissions as etcd would. A role that does not exist is left out.
+    pub fn apply(&mut self, settings: Vec<Setting>) {
+        for Setting { role, range, kind } in settings {
+            if let Some(grants) = self.roles.get_mut(&role) {
+                grants.retain(|grant| grant.range != range);
+                grants.extend(kind.map(|kind| Grant { kind, range }));
+            }
+        }
+    }
+
+    /// Whether the permissions are as these settings would make them.
+    pub(crate) fn has(&self, settings: &[Setting]) -> bool {
+        settings.iter().all(|Setting { role, range, kind }| {
+            let same = self.roles.get(role).into_iter().flatten().filter(|grant| grant.range == *range);
+            same.map(|grant| grant.kind).eq(*kind)
+        })
+    }
+
+    /// Adds the applications' shared user, as the fence does before it turns auth on.
+    pub(crate) fn add_client(&mut self, name: &str) {
+        let roles = self.users.entry(name.to_owned()).or_default();
+        if roles.is_empty() {
+            roles.push(name.to_owned());
+        }
+        let grants = self.roles.entry(name.to_owned()).or_default();
+        if grants.is_empty() {
+            grants.push(Grant { kind: PermissionKind::ReadWrite, range: Range::prefix("") });
+        }
+    }
+
+    /// What a fence changes in these roles, which no fence has changed yet.
+    pub fn closure(&self, fenced: &Fenced) -> Closure {
+        let closed: Vec<Range> = fenced.spans.iter().map(range_of).collect();
+        let record = FenceRecord::default().with(self.to_take(fenced));
+        let mut rests = BTreeSet::new();
+        for taken in &record.taken {
+            for range in taken.range().iter().flat_map(|range| range.without(&closed)) {
+                let mut same = self
+                    .roles
+                    .get(&taken.role)
+                    .into_iter()
+                    .flatten()
+                    .filter(|grant| grant.range == range)
+                    .peekable();
+                let could_read = same.peek().is_some();
+                if same.all(|grant| grant.kind == PermissionKind::Read) {
+                    rests.insert(Rest { role: taken.role.clone(), range: TextRange::of(&range), could_read });
+                }
+            }
+        }
+        Closure { record, grants: Grants { closed: closed.iter().map(TextRange::of).collect(), rests } }
+    }
     /// The roles that a fence covers: the named ones, and those that Quorate has made, except an EtcdUser of the mirror itself.
     /// The applications' shared role `client_role` is always covered, because they would pass the fence with the mirror's identity.
     pub(crate) fn covered(
@@ -209,29 +371,40 @@ impl Book {
         fenced.roles.iter().flat_map(of).collect()
     }
 
-    /// The mirrored ranges that applications can write, each with the role that allows it. The permissions in `record`, which
-    /// a fence has removed, count too.
-    pub(crate) fn writable(&self, fenced: &Fenced, record: &FenceRecord) -> Vec<(String, Span)> {
+    /// The closed ranges that applications can write, each with the role that allows it.
+    pub(crate) fn writable(&self, fenced: &Fenced) -> Vec<(String, Span)> {
         let applications = self.users.iter().filter(|(user, _)| Some(user.as_str()) != fenced.own);
         let held: BTreeSet<&String> = applications.flat_map(|(_, roles)| roles).collect();
         let mut writable = Vec::new();
-        for permission in self.to_take(fenced).iter().chain(&record.taken) {
+        for permission in &self.to_take(fenced) {
             if !held.contains(&permission.role) {
                 continue;
             }
             let Some(range) = permission.range() else { continue };
-            let mirrored = fenced.spans.iter().filter_map(|span| intersect_spans(span, &span_of(&range)));
+            let mirrored = fenced.spans.iter().filter_map(|span| span.intersection(&span_of(&range)));
             writable.extend(mirrored.map(|span| (permission.role.clone(), span)));
         }
         writable
     }
 
-    /// Why a fence of these roles would not hold; `None` if it would.
-    pub(crate) fn refusal(&self, fenced: &Fenced) -> Option<String> {
+    /// Why these roles must not be fenced; `None` if they may.
+    pub(crate) fn objection(&self, fenced: &Fenced) -> Option<String> {
         if fenced.roles.iter().any(|role| role == ROOT) {
             return Some(
                 "the role root cannot be restricted: name the roles of the writers instead".to_owned(),
             );
+        }
+        let own = fenced.own?;
+        let role = self.users.get(own)?.iter().find(|role| fenced.roles.contains(role))?;
+        Some(format!(
+            "the mirror itself uses the user {own} with the role {role}, and must write there later: give it a user and a role of its own"
+        ))
+    }
+
+    /// Why a fence of these roles would not hold; `None` if it would.
+    pub(crate) fn refusal(&self, fenced: &Fenced) -> Option<String> {
+        if let Some(objection) = self.objection(fenced) {
+            return Some(objection);
         }
         // A role that Quorate makes may exist at one site only. If it is misspelt, its user is found as a writer below.
         let fences_any = fenced.roles.iter().any(|role| self.roles.contains_key(role));
@@ -241,15 +414,6 @@ impl Book {
             fenced.roles.iter().find(|role| !self.roles.contains_key(*role) && !may_be_missing(role))
         {
             return Some(format!("there is no role {missing}"));
-        }
-        let of_own = fenced.own.and_then(|own| Some((own, self.users.get(own)?)));
-        if let Some((own, roles)) = of_own
-            && let Some(role) = roles.iter().find(|role| fenced.roles.contains(role))
-        {
-            return Some(format!(
-                "the mirror itself uses the user {own} with the role {role}, and must write there later: give it a \
-                 user and a role of its own"
-            ));
         }
         self.writer(fenced, fenced.roles).map(|(user, role)| {
             format!("the user {user} could still write mirrored keys through the role {role}, which the fence does not \

@@ -3,7 +3,7 @@
 use etcd_client::{Client, Error, GetOptions, KeyValue};
 use quorate_etcd::users::{Fences, Range};
 
-use super::fence::FenceRecord;
+use super::fence::{FenceRecord, Grants, TextRange};
 use crate::client::target::with_deadline;
 use crate::config::{MirrorId, claims_key};
 use crate::keyspace::OWN_KEYS;
@@ -30,8 +30,8 @@ pub async fn fenced_by(client: &Client) -> Result<Vec<String>, Error> {
     Ok(fence_ids(names.kvs().iter().map(KeyValue::key)))
 }
 
-/// The fences, from all keys below [`OWN_KEYS`] and their values. A record lists only what was revoked. The rest of the mirrored keys are
-/// known from the mirror's claim, and during a switchover there may be none yet.
+/// The fences, from all keys below [`OWN_KEYS`] and their values. A record lists only what was revoked. The closed keys are in the key
+/// `grants`. For a fence of format 5 they are known from the mirror's claim, and during a switchover there may be none yet.
 pub fn parse_fences(own_keys: &[(Vec<u8>, Vec<u8>)]) -> Fences {
     let claims = own_keys.iter().find(|(key, _)| *key == claims_key());
     let claims = claims.and_then(|(_, value)| parse_claims(value).ok()).unwrap_or_default();
@@ -40,10 +40,15 @@ pub fn parse_fences(own_keys: &[(Vec<u8>, Vec<u8>)]) -> Fences {
         let Some(id) = fence_id(key) else { continue };
         let claim = claims.get(&*String::from_utf8_lossy(id));
         let record = FenceRecord::parse(value).ok();
-        fences.has_unknown |= claim.is_none() || record.is_none();
-        fences
-            .mirrored
-            .extend(claim.iter().flat_map(|claim| &claim.prefixes).map(|prefix| Range::prefix(prefix)));
+        let grants_key = [OWN_KEYS, id, b"/grants"].concat();
+        let grants = own_keys.iter().find(|(key, _)| *key == grants_key);
+        let grants = grants.and_then(|(_, value)| serde_json::from_slice::<Grants>(value).ok());
+        let closed: Option<Vec<Range>> = match grants {
+            Some(grants) => grants.closed.iter().map(TextRange::range).collect(),
+            None => claim.map(|claim| claim.prefixes.iter().map(|prefix| Range::prefix(prefix)).collect()),
+        };
+        fences.has_unknown |= closed.is_none() || record.is_none();
+        fences.mirrored.extend(closed.into_iter().flatten());
         fences.recorded.extend(
             record
                 .iter()

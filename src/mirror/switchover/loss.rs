@@ -45,6 +45,7 @@ pub fn taken_over(before: &SiteRecord, term: u64) -> SiteRecord {
         handled_active: String::new(),
         active_since,
         unchecked_after: None,
+        read_only: false,
         ..before.clone()
     }
 }

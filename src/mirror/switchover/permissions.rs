@@ -4,6 +4,9 @@
 //! Both operations can be repeated at any point, and the next agent does so after a crash. etcd cannot change a
 //! permission and a key in one transaction. So an agent whose fence was cancelled by another one finds out afterwards,
 //! because the record is gone, and restores what it removed.
+//!
+//! **Invariant (F5), auth comes last and goes first:** where the fence turns auth on, it does so after the record and the
+//! permissions. It turns auth off before it restores them. So while that auth is on, the record exists.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -56,8 +59,23 @@ pub struct Writers {
     pub roles: Vec<String>,
     /// The role of an EtcdCluster's client Secret, which is fenced if it exists.
     pub client_role: Option<String>,
-    /// Mirrored key ranges of the site.
+    /// The key ranges to close.
     pub spans: Vec<Span>,
+    /// Whether no user has asked for this fence.
+    pub is_default: bool,
+    /// Whether the fence may turn auth on, for `client_role`.
+    pub turns_auth_on: bool,
+}
+
+/// What a fence is for.
+#[derive(Clone, Copy, Debug)]
+pub enum Purpose<'a> {
+    /// No client may write any more. The fence is refused unless it covers all writers.
+    KeepsAllOut,
+    /// The site is no longer active. The fence covers what it can.
+    Withdraws,
+    /// Like `Withdraws`, but no record is written unless the key `site` still has this value.
+    Follows(&'a [u8]),
 }
 
 /// Checks whether [`fence`] would work now.
@@ -69,38 +87,53 @@ pub async fn permits(side: &Writers) -> Result<(), FenceError> {
 /// active, each with its role.
 pub(crate) async fn list_writable(side: &Writers) -> Result<Vec<(String, Span)>, FenceError> {
     with_step_deadline(async {
-        let client = connect_with_auth(side).await?;
-        let record =
-            read_record(&client, &side.root, &side.id).await?.as_ref().map(parse_record).transpose()?;
-        with_fence(&client, side, |book, fenced| book.writable(fenced, &record.unwrap_or_default())).await
+        let survey = Survey::read(side, Purpose::KeepsAllOut).await?;
+        Ok(survey.original.writable(&survey.fenced(side)))
     })
     .await
 }
 
 /// Keeps writers out. If they are fenced already, only checks that the fence holds.
 pub async fn fence(side: &Writers) -> Result<(), FenceError> {
-    confirm_record(side, &remove_permissions(side).await?).await
+    confirm_record(side, &remove_permissions(side, Purpose::KeepsAllOut).await?).await?;
+    holds(side).await
 }
 
 /// Permissions that [`remove_permissions`] has removed.
 pub struct Removed {
-    pub record: FenceRecord,
-    /// The record as it is stored.
-    pub value: Vec<u8>,
+    pub closure: Closure,
+    /// Whether the site was as wanted already.
+    pub was_unchanged: bool,
 }
 
-/// Removes the writers' permissions. The site counts as fenced only after [`confirm_record`].
-pub(crate) async fn remove_permissions(side: &Writers) -> Result<Removed, FenceError> {
+/// Removes the writers' permissions, and restores those that an earlier fence has removed beyond them. The site counts as fenced
+/// only after [`confirm_record`] and [`holds`].
+pub(crate) async fn remove_permissions(side: &Writers, purpose: Purpose<'_>) -> Result<Removed, FenceError> {
     with_step_deadline(async {
-        let client = connect_with_auth(side).await?;
-        let (more, before) = tokio::join!(
-            with_fence(&client, side, Book::to_take),
-            read_record(&client, &side.root, &side.id)
-        );
-        let more = more?;
-        let (record, value) = write_record(&client, side, before?, more).await?;
-        set_all(&client, &record, RevokedPermission::rest).await.map_err(to_fence_error(&side.root))?;
-        Ok(Removed { record, value })
+        let survey = Survey::read(side, purpose).await?;
+        let wanted = survey.original.closure(&survey.fenced(side));
+        let Survey { client, has_auth, stored, current, .. } = survey;
+        let is_needless = stored.modified == 0 && side.is_default && wanted.record.taken.is_empty();
+        if is_needless || (has_auth && stored.closure == wanted && current.has(&wanted.closing())) {
+            return Ok(Removed { closure: wanted, was_unchanged: true });
+        }
+        let failed = to_fence_error(&side.root);
+        let both = stored.closure.with(&wanted);
+        let modified = write_record(&client, side, purpose, stored.modified, &both).await?;
+        if let (false, Some(user)) = (has_auth, &side.client_role) {
+            auth::add_users(&mut client.clone(), user)
+                .await
+                .map_err(|error| FenceError::Failed(error.to_string()))?;
+        }
+        set_all(&client, wanted.closing()).await.map_err(&failed)?;
+        if !has_auth {
+            with_deadline(client.auth_client().auth_enable()).await.map_err(&failed)?;
+        }
+        if both != wanted {
+            set_all(&client, both.without(&wanted).lifting()).await.map_err(&failed)?;
+            write_record(&connect_as_root(&side.root).await?, side, purpose, modified, &wanted).await?;
+        }
+        Ok(Removed { closure: wanted, was_unchanged: false })
     })
     .await
 }
@@ -108,10 +141,13 @@ pub(crate) async fn remove_permissions(side: &Writers) -> Result<Removed, FenceE
 /// Checks that the fence is still as [`fence`] left it.
 pub async fn holds(side: &Writers) -> Result<(), FenceError> {
     with_step_deadline(async {
-        let client = connect_with_auth(side).await?;
-        let (record, is_closed) =
-            tokio::join!(read_record(&client, &side.root, &side.id), check_fence_is_closed(&client, side));
-        if record?.is_none() {
+        let client = connect_as_root(&side.root).await?;
+        let (has_auth, stored, is_closed) = tokio::join!(
+            with_deadline(is_on(&client)),
+            read_record(&client, &side.root, &side.id),
+            check_fence_is_closed(&client, side)
+        );
+        if stored?.modified == 0 || !has_auth.map_err(to_fence_error(&side.root))? {
             return Err(FenceError::Failed(format!("the fence of {} was lifted meanwhile", side.site)));
         }
         is_closed
@@ -119,19 +155,21 @@ pub async fn holds(side: &Writers) -> Result<(), FenceError> {
     .await
 }
 
-/// Restores all permissions that were removed on a site, and returns whether there were any. The record is deleted
-/// last.
-pub async fn give_back(root: &Access, id: &MirrorId) -> Result<bool, FenceError> {
+/// Restores all permissions that were removed on a site, and returns whether there were any. The record is deleted last.
+pub async fn give_back(root: &Access, id: &MirrorId, turns_auth_off: bool) -> Result<bool, FenceError> {
     with_step_deadline(async {
         let client = connect_as_root(root).await?;
-        let Some(stored) = read_record(&client, root, id).await? else { return Ok(false) };
-        let record = parse_record(&stored)?;
-        set_all(&client, &record, |taken| Some(taken.kind)).await.map_err(to_fence_error(root))?;
+        let stored = read_record(&client, root, id).await?;
+        if stored.modified == 0 {
+            return Ok(false);
+        }
+        lift(&client, &stored.closure, turns_auth_off).await.map_err(to_fence_error(root))?;
         // Connect again for a new token: etcd refuses a JWT that is older than the last change of permissions.
         let client = connect_as_root(root).await?;
-        let key = id.key("fence");
-        let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, stored.modified);
-        let delete = Txn::new().when([unchanged]).and_then([TxnOp::delete(key, None)]);
+        let unchanged = Compare::mod_revision(id.key("fence"), CompareOp::Equal, stored.modified);
+        let delete = Txn::new()
+            .when([unchanged])
+            .and_then(["fence", "grants"].map(|name| TxnOp::delete(id.key(name), None)));
         let answer = with_deadline(client.kv_client().txn(delete)).await.map_err(to_fence_error(root))?;
         if answer.succeeded() {
             return Ok(true);
@@ -141,42 +179,103 @@ pub async fn give_back(root: &Access, id: &MirrorId) -> Result<bool, FenceError>
     .await
 }
 
-/// Checks, after the last change, that the record is still there and no writer is left.
+async fn lift(client: &Client, closure: &Closure, turns_auth_off: bool) -> Result<(), Error> {
+    if turns_auth_off {
+        with_deadline(client.auth_client().auth_disable()).await?;
+    }
+    set_all(client, closure.lifting()).await
+}
+
+/// Checks, after the last change, that the record is still there.
 pub(crate) async fn confirm_record(side: &Writers, removed: &Removed) -> Result<(), FenceError> {
-    let Removed { record, value } = removed;
     with_step_deadline(async {
         let client = connect_as_root(&side.root).await?;
         // The record is written again, so that an agent which has restored permissions before their removal cannot delete it.
         let key = side.id.key("fence");
+        let value = removed.closure.record.text();
         let unchanged = Compare::value(key.clone(), CompareOp::Equal, value.clone());
-        let again = Txn::new().when([unchanged]).and_then([TxnOp::put(key, value.clone(), None)]);
+        let again = Txn::new().when([unchanged]).and_then([TxnOp::put(key, value, None)]);
         if with_deadline(client.kv_client().txn(again)).await.map_err(to_fence_error(&side.root))?.succeeded()
         {
-            return check_fence_is_closed(&client, side).await;
+            return Ok(());
         }
         // A new record also names everything that was removed here, or its author has fenced the site itself.
-        if read_record(&client, &side.root, &side.id).await?.is_some() {
+        if read_record(&client, &side.root, &side.id).await?.modified != 0 {
             return Err(FenceError::Failed("another agent fences the same side".to_owned()));
         }
-        set_all(&client, record, |taken| Some(taken.kind)).await.map_err(to_fence_error(&side.root))?;
+        lift(&client, &removed.closure, side.turns_auth_on).await.map_err(to_fence_error(&side.root))?;
         Err(FenceError::Failed(format!("the fence of {} was lifted meanwhile", side.site)))
     })
     .await
 }
 
-/// Reads users and roles, and evaluates them for the fence. Fails if the fence would not hold.
-async fn with_fence<T>(
-    client: &Client,
-    side: &Writers,
-    evaluate: impl FnOnce(&Book, &Fenced) -> T,
-) -> Result<T, FenceError> {
-    let book = read_users_and_roles(client, side).await?;
-    let own = own_user(&side.own).await;
-    let roles = book.covered(&side.roles, side.client_role.as_ref(), own.as_deref());
-    let fenced = Fenced { roles: &roles, own: own.as_deref(), spans: &side.spans };
-    match book.refusal(&fenced) {
-        None => Ok(evaluate(&book, &fenced)),
-        Some(why) => Err(FenceError::Refused(format!("writers cannot be kept out of {}: {why}", side.site))),
+/// A site's users and roles, and its fence.
+struct Survey {
+    client: Client,
+    has_auth: bool,
+    stored: StoredClosure,
+    current: Book,
+    /// The users and roles as they are without the fence.
+    original: Book,
+    /// The roles that the fence covers.
+    roles: Vec<String>,
+    own: Option<String>,
+}
+
+/// The keys `fence` and `grants`.
+struct StoredClosure {
+    closure: Closure,
+    /// Revision of the key `fence`; 0 without one.
+    modified: i64,
+}
+
+impl Survey {
+    /// Fails if the fence would not serve its purpose.
+    async fn read(side: &Writers, purpose: Purpose<'_>) -> Result<Self, FenceError> {
+        let client = connect_as_root(&side.root).await?;
+        let (has_auth, stored, current) = tokio::join!(
+            with_deadline(is_on(&client)),
+            read_record(&client, &side.root, &side.id),
+            read_users_and_roles(&client, side)
+        );
+        let has_auth = has_auth.map_err(to_fence_error(&side.root))?;
+        if !has_auth && !side.turns_auth_on {
+            return Err(FenceError::Refused(format!(
+                "auth is off at {}, so any client can write there",
+                side.site
+            )));
+        }
+        let (stored, current) = (stored?, current?);
+        let mut original = current.clone();
+        original.apply(stored.closure.lifting());
+        if let (false, Some(user)) = (has_auth, &side.client_role) {
+            original.add_client(user);
+        }
+        let own = own_user(&side.own).await;
+        let roles = original.covered(&side.roles, side.client_role.as_ref(), own.as_deref());
+        let survey = Self { client, has_auth, stored, current, original, roles, own };
+        match survey.refusal(side, purpose) {
+            None => Ok(survey),
+            Some(why) => {
+                Err(FenceError::Refused(format!("writers cannot be kept out of {}: {why}", side.site)))
+            }
+        }
+    }
+
+    fn fenced<'a>(&'a self, side: &'a Writers) -> Fenced<'a> {
+        Fenced { roles: &self.roles, own: self.own.as_deref(), spans: &side.spans }
+    }
+
+    fn refusal(&self, side: &Writers, purpose: Purpose<'_>) -> Option<String> {
+        let fenced = self.fenced(side);
+        if !matches!(purpose, Purpose::KeepsAllOut) {
+            return self.original.objection(&fenced);
+        }
+        let has_no_writers = || side.is_default && self.original.writable(&fenced).is_empty();
+        self.original.refusal(&fenced).or_else(|| {
+            has_no_writers()
+                .then(|| "no role writes the mirrored keys, so the applications may be root".to_owned())
+        })
     }
 }
 
@@ -192,39 +291,49 @@ async fn check_fence_is_closed(client: &Client, side: &Writers) -> Result<(), Fe
     }
 }
 
-/// Writes the record of all permissions to remove, before the first one is removed.
+/// Replaces the record that was written at the revision `modified`, and returns the new revision.
 async fn write_record(
     client: &Client,
     side: &Writers,
-    before: Option<OwnKey>,
-    more: Vec<RevokedPermission>,
-) -> Result<(FenceRecord, Vec<u8>), FenceError> {
-    let record = before.as_ref().map(parse_record).transpose()?.unwrap_or_default().with(more);
-    let value = record.text();
-    if before.as_ref().is_some_and(|before| before.value == value) {
-        return Ok((record, value));
+    purpose: Purpose<'_>,
+    modified: i64,
+    closure: &Closure,
+) -> Result<i64, FenceError> {
+    let id = &side.id;
+    let mut when = vec![Compare::mod_revision(id.key("fence"), CompareOp::Equal, modified)];
+    if let Purpose::Follows(site) = purpose {
+        when.push(Compare::value(id.key("site"), CompareOp::Equal, site));
     }
-    let key = side.id.key("fence");
-    let modified = before.map_or(0, |before| before.modified);
-    let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, modified);
-    let put = Txn::new().when([unchanged]).and_then([TxnOp::put(key, value.clone(), None)]);
-    let answer = with_deadline(client.kv_client().txn(put)).await.map_err(to_fence_error(&side.root))?;
-    if answer.succeeded() {
-        return Ok((record, value));
-    }
-    Err(FenceError::Failed("another agent fences the same side".to_owned()))
+    let puts = [
+        TxnOp::put(id.key("fence"), closure.record.text(), None),
+        TxnOp::put(id.key("grants"), to_json(&closure.grants), None),
+    ];
+    let answer = with_deadline(client.kv_client().txn(Txn::new().when(when).and_then(puts)))
+        .await
+        .map_err(to_fence_error(&side.root))?;
+    let header = answer.header().filter(|_| answer.succeeded());
+    header
+        .map(ResponseHeader::revision)
+        .ok_or_else(|| FenceError::Failed("another agent fences or promotes the same side".to_owned()))
 }
 
-async fn read_record(client: &Client, root: &Access, id: &MirrorId) -> Result<Option<OwnKey>, FenceError> {
-    let answer =
-        with_deadline(client.kv_client().get(id.key("fence"), None)).await.map_err(to_fence_error(root))?;
-    let of = |kv: &etcd_client::KeyValue| OwnKey { value: kv.value().to_vec(), modified: kv.mod_revision() };
-    Ok(answer.kvs().first().map(of))
-}
-
-fn parse_record(stored: &OwnKey) -> Result<FenceRecord, FenceError> {
-    FenceRecord::parse(&stored.value)
-        .map_err(|error| FenceError::Refused(format!("the record of removed permissions: {error}")))
+async fn read_record(client: &Client, root: &Access, id: &MirrorId) -> Result<StoredClosure, FenceError> {
+    let names = ["fence", "grants"].map(|name| id.key(name));
+    let keys = with_deadline(read_keys(&client.kv_client(), &names)).await.map_err(to_fence_error(root))?;
+    let invalid = |error: String| FenceError::Refused(format!("the record of removed permissions: {error}"));
+    let mut values = keys.values.into_iter();
+    let (fence, grants) = (values.next().flatten(), values.next().flatten());
+    let record = fence
+        .as_ref()
+        .map(|stored| FenceRecord::parse(&stored.value))
+        .transpose()
+        .map_err(|error| invalid(error.to_string()))?;
+    let grants = grants
+        .map(|stored| serde_json::from_slice(&stored.value))
+        .transpose()
+        .map_err(|error| invalid(error.to_string()))?;
+    let closure = Closure { record: record.unwrap_or_default(), grants: grants.unwrap_or_default() };
+    Ok(StoredClosure { closure, modified: fence.map_or(0, |stored| stored.modified) })
 }
 
 /// Reads users with their roles, and the roles that the fence names.
@@ -272,21 +381,17 @@ async fn read_grants(auth: &mut AuthClient, role: &str) -> Result<Option<Vec<Gra
     }
 }
 
-/// Sets all permissions of a record. Roles are changed at the same time, because writers wait and there may be a thousand.
-async fn set_all(
-    client: &Client,
-    record: &FenceRecord,
-    to: fn(&RevokedPermission) -> Option<PermissionKind>,
-) -> Result<(), Error> {
-    let mut roles = BTreeMap::<&str, Vec<&RevokedPermission>>::new();
-    for taken in &record.taken {
-        roles.entry(&taken.role).or_default().push(taken);
+/// Makes the settings of each role in their order. Roles are changed at the same time, because writers wait and there may be a thousand.
+async fn set_all(client: &Client, settings: Vec<Setting>) -> Result<(), Error> {
+    let mut roles = BTreeMap::<&str, Vec<&Setting>>::new();
+    for setting in &settings {
+        roles.entry(&setting.role).or_default().push(setting);
     }
-    let changes = roles.into_values().map(|permissions| {
+    let changes = roles.into_values().map(|settings| {
         let mut auth = client.auth_client();
         async move {
-            for taken in permissions {
-                set_permission(&mut auth, taken, to(taken)).await?;
+            for setting in settings {
+                set_permission(&mut auth, setting).await?;
             }
             Ok(())
         }
@@ -297,14 +402,10 @@ async fn set_all(
         .await
 }
 
-/// Sets a permission; `None` removes it. Nothing is done if the role no longer exists.
-async fn set_permission(
-    auth: &mut AuthClient,
-    taken: &RevokedPermission,
-    to: Option<PermissionKind>,
-) -> Result<(), Error> {
-    let role = taken.role.as_str();
-    let Some(range) = taken.range() else { return Ok(()) };
+/// Nothing is done if the role no longer exists.
+async fn set_permission(auth: &mut AuthClient, setting: &Setting) -> Result<(), Error> {
+    let Setting { role, range, kind: to } = setting.clone();
+    let role = role.as_str();
     let Some(found) = read_permissions_at(auth, role, &range).await? else { return Ok(()) };
     if found.iter().copied().eq(to) {
         return Ok(());
@@ -348,17 +449,6 @@ async fn revoke_permission(auth: &mut AuthClient, role: &str, range: &Range) -> 
     with_deadline(auth.role_revoke_permission(role, range.key.clone(), Some(options))).await.map(drop)
 }
 
-/// Connects as root, and fails if auth is off.
-async fn connect_with_auth(side: &Writers) -> Result<Client, FenceError> {
-    let off = || FenceError::Refused(format!("auth is off at {}, so any client can write there", side.site));
-    let client = connect_as_root(&side.root).await?;
-    if with_deadline(is_on(&client)).await.map_err(to_fence_error(&side.root))? {
-        Ok(client)
-    } else {
-        Err(off())
-    }
-}
-
 async fn connect_as_root(root: &Access) -> Result<Client, FenceError> {
     reach(root).await.map_err(|error| FenceError::Failed(error.to_string()))
 }
@@ -396,7 +486,7 @@ fn to_fence_error(root: &Access) -> impl Fn(Error) -> FenceError {
     |error| {
         let text = describe_error(root, &error);
         if classify(&error) == Some(EtcdError::PermissionDenied) {
-            return FenceError::Refused(format!("{text}: the user in fence.root lacks the role root"));
+            return FenceError::Refused(format!("{text}: the fence needs a user with the role root"));
         }
         FenceError::Failed(text)
     }

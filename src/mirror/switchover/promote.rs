@@ -18,9 +18,6 @@ use crate::engine::resync::PageEntry;
 use crate::keyspace::{Side, Span, next_key};
 use crate::store::checkpoint::{Checkpoint, Owner, Role, SiteRecord, SiteRole};
 
-/// TTL after a promotion of keys that had a lease in the source, unless a client renews it. Otherwise stale locks and
-/// heartbeats would stay for ever.
-pub(crate) const GRACE_SECONDS: i64 = 60;
 /// Keys that get the new lease in one transaction: below etcd's default limit of operations.
 const KEYS_PER_TRANSACTION: usize = 60;
 const MAX_CONCURRENT_REQUESTS: usize = 16;
@@ -36,7 +33,7 @@ pub struct Promoted {
     pub revision: i64,
     /// The last checkpoint; absent if it cannot be read.
     pub checkpoint: Option<Checkpoint>,
-    /// Number of keys that expire in a minute, or why they do not.
+    /// Number of keys that have begun to expire, or why they have not.
     pub leased: Result<usize, String>,
     /// Whether writers were let in that an earlier switchover had kept out of the target, or why that failed.
     pub let_in: Result<bool, String>,
@@ -78,9 +75,11 @@ pub async fn promote(target: &Access, id: &MirrorId) -> Result<Promoted, Promote
         })?;
     }
     // The permissions come before the leases, because applications wait for them.
-    let let_in = give_back(target, id).await.map_err(|error| error.to_string());
+    let let_in = give_back(target, id, false).await.map_err(|error| error.to_string());
     let spans = keyspace.map(|keyspace| keyspace.spans(Side::Target)).unwrap_or_default();
-    let leased = expire_held_keys(&client, id, &spans).await.map_err(|error| describe_error(target, &error));
+    let leased = expire_held_keys(&client, id, &spans, &Expiry::All)
+        .await
+        .map_err(|error| describe_error(target, &error));
     Ok(Promoted { term, revision, checkpoint, leased, let_in })
 }
 
@@ -120,12 +119,37 @@ async fn take_ownership(
     Ok((term, revision, read.and_then(|value| Checkpoint::parse(&value).ok())))
 }
 
-/// Gives every key on a holding lease a lease that expires. `spans` are the target's mirrored ranges.
+/// Which copies of leased keys begin to expire.
+#[derive(Clone, Debug)]
+pub enum Expiry {
+    /// All, each with the whole TTL of its class.
+    All,
+    /// These keys, each with the TTL of the given class.
+    Only(BTreeMap<Vec<u8>, TtlClass>),
+}
+
+impl Expiry {
+    /// The TTL for a key on a holding lease of this class; `None` if the key stays there.
+    pub fn class_of(&self, key: &[u8], held: TtlClass) -> Option<TtlClass> {
+        match self {
+            Self::All => Some(held),
+            Self::Only(classes) => classes.get(key).copied(),
+        }
+    }
+}
+
+/// Moves keys from the holding leases to leases that expire. `spans` are the target's mirrored ranges.
 ///
 /// The keys are spread over the new leases as they were over the holding leases.
-pub(crate) async fn expire_held_keys(client: &Client, id: &MirrorId, spans: &[Span]) -> Result<usize, Error> {
+pub(crate) async fn expire_held_keys(
+    client: &Client,
+    id: &MirrorId,
+    spans: &[Span],
+    expiry: &Expiry,
+) -> Result<usize, Error> {
     let holding = id.holding_leases();
-    let listed = futures::stream::iter(holding.all()).map(|lease| read_held_keys(client, lease));
+    let listed =
+        futures::stream::iter(list_holding_ids(client, id).await?).map(|lease| read_held_keys(client, lease));
     let listed: Result<Vec<_>, ListError> =
         listed.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await;
     let keys: Vec<HeldKey> = match listed {
@@ -134,11 +158,14 @@ pub(crate) async fn expire_held_keys(client: &Client, id: &MirrorId, spans: &[Sp
         Err(ListError::Other(error)) => return Err(error),
         Ok(listed) => listed.into_iter().flatten().collect(),
     };
-    let mut shares = BTreeMap::<i64, Vec<HeldKey>>::new();
+    let mut shares = BTreeMap::<(TtlClass, i64), Vec<HeldKey>>::new();
     for held in keys {
-        shares.entry(holding.of(&held.key)).or_default().push(held);
+        if let Some(class) = holding.class_of(held.lease).and_then(|class| expiry.class_of(&held.key, class))
+        {
+            shares.entry((class, holding.of(&held.key, class))).or_default().push(held);
+        }
     }
-    let shares = futures::stream::iter(shares.into_values()).map(|share| expire_share(client, share));
+    let shares = futures::stream::iter(shares).map(|((class, _), share)| expire_share(client, class, share));
     shares.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_fold(0, async |sum, count| Ok(sum + count)).await
 }
 
@@ -191,8 +218,8 @@ async fn scan_for_held_keys(
     Ok(found)
 }
 
-async fn expire_share(client: &Client, share: Vec<HeldKey>) -> Result<usize, Error> {
-    let lease = with_deadline(client.lease_client().grant(GRACE_SECONDS, None)).await?.id();
+async fn expire_share(client: &Client, class: TtlClass, share: Vec<HeldKey>) -> Result<usize, Error> {
+    let lease = with_deadline(client.lease_client().grant(class.seconds(), None)).await?.id();
     let mut rest = share.as_slice();
     let mut size = KEYS_PER_TRANSACTION;
     while !rest.is_empty() {

@@ -1,11 +1,13 @@
-//! Keeps revisions rising across a switchover, for `revisions: Rising`.
+//! Keeps revisions rising across a switchover.
 //!
 //! Two etcds count their revisions independently. A client that resumes a watch at the new site, with a revision of the old
 //! one, would get no error and miss changes.
 //!
 //! - **Invariant (P6), revisions rise:** before writers are let into a site and before it is published, its revision is above
 //!   every revision of the old site, and its history is compacted up to there. So a resumed watch ends with an error, and its
-//!   client lists again.
+//!   client lists again. Where that is impossible, a user must confirm that all clients restart.
+//! - **Invariant (P7), the follower does not overtake:** until a switchover is about to fence, the follower is padded only up to the
+//!   revision that it has copied. So its readers can move to the active site, and miss nothing.
 //!
 //! The follower's revision is raised by empty puts of the key `pad`, most of them while the mirror copies.
 
@@ -24,6 +26,14 @@ use crate::store::checkpoint::{Checkpoint, Opening, SiteRecord, SiteRole};
 /// How far the new site is raised above the last known revision of the old one. The margin covers writes of a lost site that
 /// were not copied, and the revisions that the old site adds while its last readers leave.
 pub const MARGIN: i64 = 5_000;
+/// How far the padding of a switchover goes beyond the margin, so that nothing is left to add while writers wait.
+pub const HEADROOM: i64 = 1_000;
+/// How far the padding stays below the copied revision, because the follower's other writes add revisions, too.
+pub const SLACK: i64 = 100;
+/// Bytes that one empty put takes in the database.
+const PAD_BYTES: i64 = 83;
+/// etcd's default quota, for releases that do not report theirs.
+const DEFAULT_QUOTA_BYTES: i64 = 2 << 30;
 /// Revisions in a message are rounded down to a multiple of this, so that the message does not change with every write.
 const MESSAGE_ROUNDING: i64 = 50_000;
 /// Limit of the puts that are sent at the same time, which etcd writes to its disk together.
@@ -65,8 +75,7 @@ pub(crate) fn too_large(site: &str, head: i64, goal: i64) -> Option<String> {
             "{site} is more than {LARGEST_GAP} revisions behind the other site, which is too many to add by writes. For a \
              clusterRef of the EtcdMirror NAME, run kubectl quorate mirror raise-revision NAME. Restore any other site from a \
              new backup of itself: an EtcdCluster with --raise-revision-to={goal}, another etcd with etcdutl's flags \
-             --mark-compacted --bump-revision={bump}. Or set revisions: Independent, and restart all clients and their caches \
-             after the switch"
+             --mark-compacted --bump-revision={bump}"
         )
     })
 }
@@ -110,25 +119,55 @@ fn need_of(head: i64, site: &SiteRecord, opening: Option<Opening>, copied: Optio
     if goal.saturating_sub(head) > LARGEST_GAP { Need::Restore(goal) } else { Need::Nothing }
 }
 
-/// Fails if this user may not compact the site. etcd checks the permission first, and then refuses the revision.
-pub(crate) async fn may_compact(site: &dyn Site) -> Result<(), RequestError> {
+/// Whether this user may compact the site. etcd checks the permission first, and then refuses the revision.
+pub(crate) async fn may_compact(site: &dyn Site) -> Result<bool, RequestError> {
     match site.compact(i64::MAX).await {
+        Err(error) if error.is(EtcdError::PermissionDenied) => Ok(false),
         Err(error) if !error.is(EtcdError::FutureRevision) => Err(error),
-        Ok(()) | Err(_) => Ok(()),
+        Ok(()) | Err(_) => Ok(true),
     }
 }
 
-/// Raises a promoted site to the revision in its key `opening`, and records that this is done. Without `rises` the revision
-/// stays, and only the record changes.
-pub(crate) async fn raise(site: &dyn Site, name: &str, rises: bool) -> Result<(), SwitchError> {
+/// How many empty puts fit into this percentage of a site's quota.
+pub(crate) fn spare_revisions(health: &Health, percent: i64) -> i64 {
+    let quota = if health.quota_bytes > 0 { health.quota_bytes } else { DEFAULT_QUOTA_BYTES };
+    (quota / 100 * percent - health.used_bytes).max(0) / PAD_BYTES
+}
+
+/// Why a site cannot be raised from `head` to `goal` and compacted; `None` if it can.
+pub(crate) async fn why_not_raised(
+    site: &dyn Site,
+    name: &str,
+    head: i64,
+    goal: i64,
+) -> Result<Option<String>, RequestError> {
+    let (may_compact, health) = tokio::try_join!(may_compact(site), site.health())?;
+    if !may_compact {
+        return Ok(Some(format!("only root may compact {name}")));
+    }
+    let is_full = goal.saturating_sub(head) > spare_revisions(&health, 90);
+    Ok(too_large(name, head, goal).or_else(|| {
+        is_full.then(|| format!("the quota of {name} has no room for the writes that raise its revision"))
+    }))
+}
+
+/// Raises a promoted site to the revision in its key `opening`, and records that this is done. Where that is impossible and all
+/// clients restart, only the record changes.
+pub(crate) async fn raise(site: &dyn Site, name: &str, config: &AgentConfig) -> Result<(), SwitchError> {
     let read = site.read(vec![site.id().key("opening")]).await?;
     let opening = read.values.iter().flatten().find_map(|stored| Opening::parse(&stored.value).ok());
-    let Some(opening @ Opening { above: Some(above), .. }) = opening else { return Ok(()) };
-    if rises {
-        if let Some(why) = too_large(name, read.revision, above) {
-            return Err(SwitchError(why));
+    let Some(opening @ Opening { above: Some(above), term }) = opening else { return Ok(()) };
+    if above > 0 && config.raises_revisions() {
+        match why_not_raised(site, name, read.revision, above).await? {
+            None => raise_and_compact(site, read.revision, above).await?,
+            Some(_) if config.do_clients_restart(term) => {}
+            Some(why) => {
+                return Err(SwitchError(format!(
+                    "{why}. Or restart all clients, and confirm that with clientsRestart: {{term: {}}}",
+                    term.saturating_sub(1)
+                )));
+            }
         }
-        raise_and_compact(site, read.revision, above).await?;
     }
     let raised = site.put_op("opening", Opening { above: None, ..opening }.text());
     site.write_if(vec![site.has_value("opening", opening.text())], vec![raised]).await?;

@@ -31,6 +31,17 @@ pub struct Head {
     pub revision: i64,
 }
 
+/// A member's status. All is empty if the member reports it only to root.
+#[derive(Clone, Debug, Default)]
+pub struct Health {
+    /// These name the alarms of all members.
+    pub errors: Vec<String>,
+    /// Bytes of the database that are in use.
+    pub used_bytes: i64,
+    /// 0 before etcd 3.6.
+    pub quota_bytes: i64,
+}
+
 /// One site of a mirror, as one user reaches it. Every request has a deadline. After an error, a request that writes may have
 /// taken effect, or may still do so.
 pub trait Site {
@@ -51,30 +62,33 @@ pub trait Site {
     /// Watches each span from a revision on.
     fn watch(&self, spans: Vec<Span>, from: i64) -> Reply<'_, WatchAnswers>;
     fn head(&self) -> Reply<'_, Head>;
-    /// The errors in a member's status, which name the alarms of all members.
-    fn alarms(&self) -> Reply<'_, Vec<String>>;
+    fn health(&self) -> Reply<'_, Health>;
 
     /// Checks that the writers could be fenced, and returns the mirrored ranges that they can write, each with its role.
     fn list_writable<'a>(&'a self, writers: &'a Writers) -> Reply<'a, Vec<(String, Span)>, FenceError>;
     /// Writes the key `fence`, and removes the writers' permissions.
-    fn remove_permissions<'a>(&'a self, writers: &'a Writers) -> Reply<'a, Removed, FenceError>;
-    /// Writes the key `fence` again, and checks that no writer is left. If the key is gone, restores the permissions and fails.
+    fn remove_permissions<'a>(
+        &'a self,
+        writers: &'a Writers,
+        purpose: Purpose<'a>,
+    ) -> Reply<'a, Removed, FenceError>;
+    /// Writes the key `fence` again. If the key is gone, restores the permissions and fails.
     fn confirm_fence<'a>(&'a self, writers: &'a Writers, removed: &'a Removed) -> Reply<'a, (), FenceError>;
-    /// Checks that the fence still holds.
+    /// Checks that the fence holds: no writer is left.
     fn check_fence<'a>(&'a self, writers: &'a Writers) -> Reply<'a, (), FenceError>;
     /// Restores the permissions that the key `fence` lists, and deletes it. Returns whether it existed.
-    fn restore_permissions(&self) -> Reply<'_, bool, FenceError>;
+    fn restore_permissions(&self, turns_auth_off: bool) -> Reply<'_, bool, FenceError>;
 
     /// Raises the revision from `head` to at least `goal`, and returns the new revision.
     fn raise_revision(&self, head: i64, goal: i64) -> Reply<'_, i64>;
     fn compact(&self, revision: i64) -> Reply<'_, ()>;
 
     /// The leases that have mirrored keys; none if they cannot be listed. This site is the target of `keyspace`.
-    fn list_sessions<'a>(&'a self, keyspace: &'a Keyspace) -> Reply<'a, Vec<i64>>;
+    fn list_sessions<'a>(&'a self, keyspace: &'a Keyspace) -> Reply<'a, Vec<LeaseInfo>>;
     /// Revokes the leases in the key `sessions` that have no keys left. This site is the target of `keyspace`.
     fn revoke_empty_sessions<'a>(&'a self, keyspace: &'a Keyspace) -> Reply<'a, ()>;
     /// Lets the copies of leased keys expire. This site is the source of `keyspace`.
-    fn expire_copies<'a>(&'a self, keyspace: &'a Keyspace) -> Reply<'a, ()>;
+    fn expire_copies<'a>(&'a self, keyspace: &'a Keyspace, expiry: &'a Expiry) -> Reply<'a, ()>;
     /// Restores the order of the lock queues. This site is the source of `keyspace`.
     fn order_queues<'a>(&'a self, keyspace: &'a Keyspace) -> Reply<'a, ()>;
 }
@@ -144,7 +158,7 @@ impl Logins {
         self.own.as_ref()
     }
 
-    /// The site as root if the file has a fence of roles, else as the mirror's own user.
+    /// The site as root if the file has its credentials, else as the mirror's own user.
     pub fn strongest(&self) -> &dyn Site {
         self.root.as_ref().unwrap_or(&self.own).as_ref()
     }

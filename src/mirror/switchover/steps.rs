@@ -343,7 +343,8 @@ pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), Swi
     let Reversal { from, term, to, basis } = reversal;
     let is_approved = matches!(basis, Basis::Approved(_));
     let old = pair.old.own();
-    let sessions = pair.old.strongest().list_sessions(&pair.keyspace()?).await?;
+    let keyspace = pair.keyspace()?;
+    let sessions = pair.old.strongest().list_sessions(&keyspace).await?;
     let (own, promoted) = tokio::try_join!(biased; old.read_own_keys(), pair.new.own().read_own_keys())?;
     let Some(site) = &own.site else {
         return Err(SwitchError("the former active side has lost its key `site`".to_owned()));
@@ -391,7 +392,7 @@ pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), Swi
         old.put_op("checkpoint", checkpoint.text()),
         // At a follower this key would request a switchover in the other direction.
         old.delete_op("switch"),
-        sessions::store_op(pair.id(), &sessions),
+        sessions::store_op(pair.id(), &sessions::listed_ids(&sessions)),
     ];
     // Three nested pairs fit the lowest `--max-txn-ops` that a mirror supports, which is 5.
     let nested = |pair: &[Node]| Node::Nested(Transaction { then: pair.to_vec(), ..Transaction::default() });
@@ -399,7 +400,17 @@ pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), Swi
     require(
         old.write_if(when, then).await?,
         "the mirror's keys on the former active side have changed meanwhile",
-    )
+    )?;
+    let remaining = sessions::remaining_classes(&sessions, &keyspace);
+    // Otherwise, and after a failure, the keys get the whole TTL of their class.
+    if matches!(basis, Basis::Compared(_))
+        && pair.back.leases == LeasePolicy::Strip
+        && !remaining.is_empty()
+        && let Err(error) = pair.new.strongest().expire_copies(&keyspace, &Expiry::Only(remaining)).await
+    {
+        tracing::warn!("keys with a long TTL will expire later than at the old site: {error}");
+    }
+    Ok(())
 }
 
 /// Whether the old site still has the history that the promoted one was compared with. After a restore it gives the same revisions

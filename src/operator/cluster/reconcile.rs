@@ -55,11 +55,19 @@ impl<E: Into<ReconcileError>> From<E> for EarlyExit {
     }
 }
 
+fn desired_of(context: &Context, object: &EtcdCluster) -> Result<Desired, InvalidSpec> {
+    let desired = Desired::of(object, &context.installation)?;
+    Ok(Desired {
+        is_mirror_site: context.mirror_outlines.has_site(&desired.namespace, &desired.name),
+        ..desired
+    })
+}
+
 /// Reconciles a cluster once. Returns when the next reconcile is due.
 async fn reconcile_cluster(context: &Context, object: &EtcdCluster) -> Result<Action, EarlyExit> {
     update_finalizer(context, object).await?;
     let object = &*remove_orphaned_restore_order(context, object).await?;
-    let desired = match Desired::of(object, &context.installation) {
+    let desired = match desired_of(context, object) {
         Ok(desired) => desired,
         Err(error) => return Ok(report_invalid(context, object, &error).await?),
     };
@@ -225,7 +233,7 @@ async fn store_record(
 
     // A bootstrap goes on from the same observation, because only this record has changed. A step needs a new observation.
     let is_bootstrapping = observed.record.cluster_id.is_none() && record.guests.is_empty();
-    if is_bootstrapping && let Ok(desired) = Desired::of(&object, &context.installation) {
+    if is_bootstrapping && let Ok(desired) = desired_of(context, &object) {
         let mut observed = Observed { record, ..observed };
         let desired = fitting(desired, &observed);
         let (plan, _) = Box::pin(planning::plan_with_checks(context, &desired, &mut observed)).await;

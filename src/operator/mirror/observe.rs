@@ -107,8 +107,9 @@ async fn read_secrets(
     let of_sites = external.flat_map(|site| [site.tls_secret_ref.as_ref(), site.auth_secret_ref.as_ref()]);
     let of_roots =
         roots.iter().flat_map(|root| [root.tls_secret_ref.as_ref(), root.auth_secret_ref.as_ref()]);
+    let of_clients = desired.sites.iter().filter_map(|site| site.external.as_ref()?.client_secret.as_ref());
     let names: BTreeSet<&String> =
-        of_sites.chain(of_roots).flatten().map(|SecretRef { name }| name).collect();
+        of_sites.chain(of_roots).flatten().map(|SecretRef { name }| name).chain(of_clients).collect();
     let mut found = BTreeMap::new();
     for name in names {
         let fields = read_secret(context, &desired.namespace, name).await?;
@@ -126,9 +127,10 @@ async fn read_children(context: &Context, desired: &Desired) -> Result<Children,
     let found = tokio::try_join!(
         read_child::<Deployment>(context, namespace, ObjectKind::Deployment, agent.clone()),
         read_child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, agent),
-        read_child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, active),
+        read_child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, active.clone()),
+        read_child::<Secret>(context, namespace, ObjectKind::Secret, active),
     )?;
-    let mut found: Vec<Child> = [found.0, found.1, found.2].into_iter().flatten().collect();
+    let mut found: Vec<Child> = [found.0, found.1, found.2, found.3].into_iter().flatten().collect();
     for site in desired.sites.iter().filter(|site| is_elsewhere(desired, site)) {
         let copy = names::site_secret(&desired.name, &site.name);
         found.extend(read_child::<Secret>(context, namespace, ObjectKind::Secret, copy).await?);

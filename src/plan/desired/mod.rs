@@ -82,6 +82,8 @@ pub struct Desired {
     pub rotation_request: Option<String>,
     /// The other namespaces whose mirrors may use the cluster, as the annotation lists them.
     pub mirror_consent: Option<String>,
+    /// Whether an EtcdMirror has the cluster as a site. Its fence may turn auth on.
+    pub is_mirror_site: bool,
     /// Value of the annotation that chooses a member's data in a dispute.
     pub data_choice: Option<String>,
     /// When a user has requested a defragmentation.
@@ -160,6 +162,7 @@ impl Desired {
             data_choice: object.annotations().get(names::KEEP_DATA_OF).cloned(),
             rotation_request: object.annotations().get(names::ROTATE_AUTHORITY).cloned(),
             mirror_consent: object.annotations().get(names::ALLOW_MIRRORS_FROM).cloned(),
+            is_mirror_site: false,
             defragmentation_request: object
                 .annotations()
                 .get(names::DEFRAGMENT)

@@ -84,6 +84,7 @@ fn fetch_flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Ve
         ("member-file", from.member_file),
         ("or-empty", from.or_empty),
         ("new-cluster", desired.is_new),
+        ("keep-fence", desired.is_mirror_site && !desired.spec.auth.enabled && desired.tls()),
     ];
     let valued = valued.into_iter().filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
     valued

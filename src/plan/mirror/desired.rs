@@ -47,6 +47,8 @@ pub struct Desired {
     pub reverted_to: Option<String>,
     /// The site that was last published, according to the status.
     pub last_active: Option<ActiveSite>,
+    /// Names of the sites that have a fence, according to the status.
+    pub fenced_sites: Vec<String>,
     /// One-time requests of the user.
     pub requests: Requests,
     /// The requests that were done last, according to the status.
@@ -108,6 +110,13 @@ impl Desired {
             last_active: object.status.as_ref().and_then(|status| {
                 Some(ActiveSite { site: status.source.clone()?, term: u64::try_from(status.term?).ok()? })
             }),
+            fenced_sites: object
+                .status
+                .iter()
+                .flat_map(|status| &status.sites)
+                .filter(|site| site.fenced)
+                .map(|site| site.name.clone())
+                .collect(),
             done: finished_requests(object),
             requests: Requests { verify: requested(names::VERIFY), resync: requested(names::RESYNC) },
             deleting: object.metadata.deletion_timestamp.is_some(),

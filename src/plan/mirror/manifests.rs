@@ -112,7 +112,7 @@ pub fn config_map(desired: &Desired, name: &str, data: &[(&str, String)]) -> Val
     }))
 }
 
-/// A copy of a client Secret that is in another namespace.
+/// A Secret of the mirror, with fields of a client Secret.
 pub(crate) fn secret_copy(desired: &Desired, name: &str, fields: &Fields) -> Value {
     let data: Map<String, Value> =
         fields.0.iter().map(|(key, value)| (key.clone(), json!(ByteString(value.clone())))).collect();

@@ -108,6 +108,8 @@ pub struct Cluster {
     pub tls: bool,
     /// Whether the operator issues the cluster's certificates.
     pub has_operators_ca: bool,
+    /// Whether auth is off by the spec, and a fence could turn it on without keeping any client from reading.
+    pub may_get_auth: bool,
     /// Why the mirror's own certificate for this cluster could not be checked or issued.
     pub certificate_failure: Option<String>,
     /// Name of the applications' client Secret, and its fields if it exists; `None` if the EtcdCluster names no such
@@ -132,6 +134,11 @@ impl Cluster {
             members: voters.map(|member| member.name.clone()).collect(),
             tls: object.served_tls() != TlsMode::Disabled,
             has_operators_ca: object.served_tls() == TlsMode::OperatorManaged,
+            may_get_auth: object.served_tls() == TlsMode::OperatorManaged
+                && !object.spec.auth.enabled
+                && !object.spec.tls.plain.contains(&Plain::Clients)
+                && object.spec.handover.is_none()
+                && status.handover.is_none(),
             certificate_failure: None,
             client: secret.map(|secret| (secret, None)),
             name,

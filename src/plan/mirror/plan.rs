@@ -3,7 +3,7 @@
 //! 1. If the EtcdMirror is being deleted, the plan is empty.
 //! 2. Collect what the agent needs for each site: endpoints, Secrets, consent.
 //! 3. Check for conflicts with other mirrors.
-//! 4. Create the configuration file, the Deployment and the ConfigMap of the active site.
+//! 4. Create the configuration file, the Deployment and the ConfigMap and Secret of the active site.
 //!
 //! If something is missing that an agent needs, a running agent is left unchanged, because its connections may still work.
 //! An agent is stopped only if it is not allowed to run, or if the spec says so.
@@ -160,25 +160,28 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
         let is_withdrawn = agent.is_some_and(|agent| agent.withdrawn);
         let input = if is_withdrawn { None } else { Some(input) };
         ensure_object(desired, observed, &mut plan, ObjectKind::ConfigMap, active_map(desired, input));
+        ensure_object(desired, observed, &mut plan, ObjectKind::Secret, active_secret(desired, input));
     }
     for site in &desired.sites {
         if observed.clusters.get(&site.name) == Some(&ClusterSeen::NoConsent) {
-            empty_secret_copy(desired, observed, &mut plan, site);
+            empty_secret(desired, observed, &mut plan, &names::site_secret(&desired.name, &site.name));
+            if site.name == active {
+                empty_secret(desired, observed, &mut plan, &names::active(&desired.name));
+            }
         }
     }
     if may_not_run || desired.spec.state == MirrorState::Stopped {
         stop_agent(desired, observed, &mut plan);
         return sort_findings(plan);
     }
-    let (Ok([first, second]), Some((fence, root_mounts))) = (<[SiteInput; 2]>::try_from(inputs), fence)
-    else {
+    let (Ok([first, second]), Some(fence)) = (<[SiteInput; 2]>::try_from(inputs), fence) else {
         // The agent would keep its old file, and with it the site that was given up and has withdrawn its consent.
         if observed.clusters.values().any(|seen| *seen == ClusterSeen::NoConsent) {
             stop_agent(desired, observed, &mut plan);
         }
         return sort_findings(plan);
     };
-    run_agent(desired, observed, &mut plan, [first, second], fence, root_mounts);
+    run_agent(desired, observed, &mut plan, [first, second], fence);
     agent_findings(desired, observed, &mut plan);
     sort_findings(plan)
 }
@@ -233,8 +236,10 @@ struct SiteInput {
     service: Vec<String>,
     /// CA certificates of the servers, as PEM.
     authority: Option<String>,
-    /// Secret in this namespace with the client certificate.
+    /// Secret in this namespace with the applications' client certificate.
     secret: Option<String>,
+    /// The fields of that Secret, if it exists.
+    client: Option<Fields>,
 }
 
 impl SiteInput {
@@ -242,13 +247,23 @@ impl SiteInput {
     fn without_endpoints(site: &MirrorSite) -> Self {
         let name = site.name.clone();
         let credentials = CredentialFiles::default();
-        let site = Site { name, endpoints: Vec::new(), credentials, client_role: None };
-        Self { site, mounts: Vec::new(), copy: None, service: Vec::new(), authority: None, secret: None }
+        let site =
+            Site { name, endpoints: Vec::new(), credentials, client_role: None, fence_switches_auth: false };
+        Self {
+            site,
+            mounts: Vec::new(),
+            copy: None,
+            service: Vec::new(),
+            authority: None,
+            secret: None,
+            client: None,
+        }
     }
 }
 
+/// Whether the agent fences roles, or tries to.
 fn fences_roles(desired: &Desired) -> bool {
-    desired.spec.fence.as_ref().is_some_and(|fence| fence.mode == FenceMode::Roles)
+    desired.writers != Some(Fence::Manual)
 }
 
 /// The role of an EtcdCluster's client Secret, for a fence of roles. The other site of a pair is an EtcdCluster, too, and usually
@@ -269,21 +284,23 @@ fn site_input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Resu
             let tls = checked_secret(observed, site, external.tls_secret_ref.as_ref(), check_tls)?;
             let auth = checked_secret(observed, site, external.auth_secret_ref.as_ref(), check_auth)?;
             let (credentials, mounts) = credential_mounts("site", &site.name, tls, auth);
+            // The agent's own user passes a fence, so applications must not get it.
+            let own = tls.filter(|_| !fences_roles(desired)).map(|(name, _)| name.to_owned());
+            let secret = external.client_secret.clone().or(own);
             Ok(SiteInput {
                 site: Site {
                     name: site.name.clone(),
                     endpoints: external.endpoints.clone(),
                     credentials,
                     client_role: client_role(desired, site),
+                    fence_switches_auth: false,
                 },
                 mounts,
                 copy: None,
                 service: external.endpoints.clone(),
                 authority: tls.and_then(|(_, fields)| fields.text("ca.crt")),
-                // A fence of roles lets the agent's own user write, so applications must not use it.
-                secret: external.client_secret.clone().or_else(|| {
-                    if fences_roles(desired) { None } else { tls.map(|(name, _)| name.to_owned()) }
-                }),
+                client: secret.as_ref().and_then(|name| observed.secrets.get(name)).cloned(),
+                secret,
             })
         }
         (None, Some(_)) => cluster_input(desired, site, bootstrapped_cluster(desired, observed, site)?),
@@ -391,12 +408,14 @@ fn cluster_input(
             endpoints: members.iter().map(address).collect(),
             credentials,
             client_role: client_role(desired, site),
+            fence_switches_auth: cluster.may_get_auth && desired.spec.has_all_keys(),
         },
         mounts,
         copy,
         service: vec![url(*tls, &format!("{name}.{namespace}.svc"), CLIENT_PORT)],
         authority: tls_secret.and_then(|(_, fields)| fields.text("ca.crt")),
         secret: tls_secret.map(|(name, _)| name.to_owned()),
+        client: tls_secret.map(|(_, fields)| fields.clone()),
     })
 }
 
@@ -456,6 +475,10 @@ fn incomplete_secret_finding(secret: &str, site: &str, problem: &str) -> MirrorF
     MirrorFinding::stalled(Reason::SecretDamaged, message)
 }
 
+fn volume_name(purpose: &str, site: &str, kind: &str) -> String {
+    format!("{purpose}-{site}-{kind}")
+}
+
 /// Paths of the credentials, and the Secrets to mount for them.
 fn credential_mounts(
     purpose: &str,
@@ -464,7 +487,7 @@ fn credential_mounts(
     auth: NamedSecret,
 ) -> (CredentialFiles, Vec<Mount>) {
     let mount = |kind: &str, secret: &str| Mount {
-        volume: format!("{purpose}-{site}-{kind}"),
+        volume: volume_name(purpose, site, kind),
         secret: secret.to_owned(),
         folder: format!("/etc/quorate/{purpose}/{site}/{kind}"),
     };
@@ -484,16 +507,37 @@ fn credential_mounts(
     (credentials, [tls_mount, auth_mount].into_iter().flatten().collect())
 }
 
-/// The fence, if there is one, and the Secrets to mount for it; `None` if something is missing. Root's credentials at the
-/// site `left_out` are not needed.
+/// The fence of the agent's file, and root's credentials.
+struct PlannedFence {
+    fence: Option<Fence>,
+    /// By the name of the site.
+    root: BTreeMap<String, CredentialFiles>,
+    mounts: Vec<Mount>,
+}
+
+/// Without a fence of roles in the spec, the agent is root at each EtcdCluster whose Secret of root the operator writes. So it can
+/// close the default fence, and lift an earlier one.
+fn plan_default_fence(desired: &Desired, observed: &Observed) -> PlannedFence {
+    let mut planned =
+        PlannedFence { fence: desired.writers.clone(), root: BTreeMap::new(), mounts: Vec::new() };
+    for site in desired.sites.iter().filter(|site| site.cluster_ref.is_some()) {
+        if let Ok(Some((credentials, mounts))) = root_credentials(desired, observed, site) {
+            planned.root.insert(site.name.clone(), credentials);
+            planned.mounts.extend(mounts);
+        }
+    }
+    planned
+}
+
+/// `None` if something is missing that the spec's fence needs. Root's credentials at the site `left_out` are not needed.
 fn plan_fence(
     desired: &Desired,
     observed: &Observed,
     left_out: Option<&MirrorSite>,
     findings: &mut Vec<MirrorFinding>,
-) -> Option<(Option<Fence>, Vec<Mount>)> {
+) -> Option<PlannedFence> {
     let Some(fence) = desired.spec.fence.as_ref().filter(|fence| fence.mode == FenceMode::Roles) else {
-        return Some((desired.writers.clone(), Vec::new()));
+        return Some(plan_default_fence(desired, observed));
     };
     let mut sites: Vec<&MirrorSite> = desired.sites.iter().filter(|site| Some(*site) != left_out).collect();
     // The volumes are in the order of `fence.root`. Another order would restart the agent.
@@ -520,7 +564,11 @@ fn plan_fence(
             }
         }
     }
-    is_complete.then(|| (Some(Fence::Roles { roles: fence.roles.clone(), root }), mounts))
+    is_complete.then(|| PlannedFence {
+        fence: Some(Fence::Roles { roles: fence.roles.clone(), root: root.clone() }),
+        root,
+        mounts,
+    })
 }
 
 /// Root's credentials at a site, and the Secrets to mount for them; `None` while they depend on an EtcdCluster that has
@@ -550,8 +598,7 @@ fn run_agent(
     observed: &Observed,
     plan: &mut Plan,
     inputs: [SiteInput; 2],
-    fence: Option<Fence>,
-    root_mounts: Vec<Mount>,
+    PlannedFence { fence, root, mounts: root_mounts }: PlannedFence,
 ) {
     let mut owns_names = true;
     for (name, fields) in inputs.iter().filter_map(|input| input.copy.as_ref()) {
@@ -560,8 +607,7 @@ fn run_agent(
     }
     let mounts: Vec<Mount> =
         inputs.iter().flat_map(|input| input.mounts.clone()).chain(root_mounts).collect();
-    let config =
-        build_agent_config(desired, inputs.map(|input| as_root(desired, fence.as_ref(), input.site)), fence);
+    let config = build_agent_config(desired, inputs.map(|input| as_root(desired, &root, input.site)), fence);
     let text = serde_saphyr::to_string(&config).unwrap_or_default();
     let file = config_map(desired, &names::agent(&desired.name), &[(CONFIG_FILE, text)]);
     owns_names &= ensure_object(desired, observed, plan, ObjectKind::ConfigMap, file);
@@ -569,7 +615,9 @@ fn run_agent(
         // The agent would use a configuration file or a Secret of another application.
         return stop_agent(desired, observed, plan);
     }
-    ensure_object(desired, observed, plan, ObjectKind::Deployment, deployment(desired, &mounts, 1));
+    if !needs_former_root(desired, observed, &root) {
+        ensure_object(desired, observed, plan, ObjectKind::Deployment, deployment(desired, &mounts, 1));
+    }
     notify_kubelet(observed, plan, &config);
     plan.fingerprint = Some(config.fingerprint);
 }
@@ -592,18 +640,39 @@ fn notify_kubelet(observed: &Observed, plan: &mut Plan, config: &AgentConfig) {
     }
 }
 
-/// With a fence of roles, the agent uses the credentials of root at an EtcdCluster. Its client Secret belongs to the
-/// applications, whose role may lose its write permission.
-fn as_root(desired: &Desired, fence: Option<&Fence>, site: Site) -> Site {
+/// Whether the running agent must keep Secrets of root that the spec no longer names, until it has lifted a fence with them (F6).
+fn needs_former_root(
+    desired: &Desired,
+    observed: &Observed,
+    root: &BTreeMap<String, CredentialFiles>,
+) -> bool {
+    let agent = observed.children.get(&(ObjectKind::Deployment, names::agent(&desired.name)));
+    let volumes = agent.and_then(|agent| agent.pointer("/spec/template/spec/volumes")?.as_array());
+    let is_mounted = |site: &String| {
+        let names = ["tls", "auth"].map(|kind| volume_name("fence", site, kind));
+        volumes.into_iter().flatten().any(|volume| names.iter().any(|name| volume["name"] == name.as_str()))
+    };
+    let is_lifting = |site: &String| {
+        let mut seen = observed.answer.iter().flatten().flat_map(|agent| &agent.sites);
+        // An external site's own Secrets stay mounted. If they are root's, its fence stays, too.
+        let is_own_secret =
+            desired.sites.iter().any(|wanted| wanted.name == *site && wanted.external.is_some());
+        !is_own_secret
+            && seen.any(|seen| seen.name == *site && seen.reachable)
+            && !root.contains_key(site)
+            && is_mounted(site)
+    };
+    desired.fenced_sites.iter().any(is_lifting)
+}
+
+/// At an EtcdCluster the agent is root wherever it can be. The client Secret belongs to the applications, whose role a fence
+/// restricts.
+fn as_root(desired: &Desired, root: &BTreeMap<String, CredentialFiles>, site: Site) -> Site {
     let is_cluster =
         desired.sites.iter().any(|wanted| wanted.name == site.name && wanted.cluster_ref.is_some());
-    match fence {
-        Some(Fence::Roles { root, .. }) if is_cluster => match root.get(&site.name) {
-            Some(root) => Site { credentials: site.credentials.of_root(root), ..site },
-            // The site is given up. With its client Secret the agent still notices if it answers.
-            None => site,
-        },
-        Some(Fence::Roles { .. } | Fence::Manual | Fence::Stopped { .. }) | None => site,
+    match root.get(&site.name).filter(|_| is_cluster) {
+        Some(root) => Site { credentials: site.credentials.of_root(root), ..site },
+        None => Site { fence_switches_auth: false, ..site },
     }
 }
 
@@ -619,9 +688,9 @@ fn stop_agent(desired: &Desired, observed: &Observed, plan: &mut Plan) {
     plan.ensure.push(MirrorWrite::Apply { kind: ObjectKind::Deployment, manifest });
 }
 
-/// Empties the copy of a Secret whose EtcdCluster has withdrawn its consent.
-fn empty_secret_copy(desired: &Desired, observed: &Observed, plan: &mut Plan, site: &MirrorSite) {
-    let copy = secret_copy(desired, &names::site_secret(&desired.name, &site.name), &Fields::default());
+/// Empties a Secret with the certificate for an EtcdCluster that has withdrawn its consent.
+fn empty_secret(desired: &Desired, observed: &Observed, plan: &mut Plan, name: &str) {
+    let copy = secret_copy(desired, name, &Fields::default());
     let found = observed.children.get(&(ObjectKind::Secret, name_of(&copy)));
     if found.is_some_and(|found| is_ours(desired, found)) {
         ensure_object(desired, observed, plan, ObjectKind::Secret, copy);
@@ -676,6 +745,26 @@ fn active_map(desired: &Desired, input: Option<&SiteInput>) -> Value {
     manifests::config_map(desired, &names::active(&desired.name), &data)
 }
 
+/// The Secret with which applications reach the active site, under the keys of an EtcdUser's Secret. It is empty if they must write
+/// nowhere.
+fn active_secret(desired: &Desired, input: Option<&SiteInput>) -> Value {
+    let mut fields = BTreeMap::new();
+    if let Some(SiteInput { site, service, authority, client, .. }) = input {
+        let address = service.first().and_then(|url| url.split_once("://")?.1.rsplit_once(':'));
+        let mut texts = vec![("site", site.name.clone()), ("endpoints", service.join(","))];
+        texts.extend(
+            address
+                .into_iter()
+                .flat_map(|(host, port)| [("host", host.to_owned()), ("port", port.to_owned())]),
+        );
+        texts.extend(authority.clone().map(|authority| ("ca.crt", authority)));
+        let of_client = |name| Some((name, client.as_ref()?.text(name)?));
+        texts.extend(["tls.crt", "tls.key", "username", "password"].into_iter().filter_map(of_client));
+        fields.extend(texts.into_iter().map(|(name, text)| (name.to_owned(), text.into_bytes())));
+    }
+    secret_copy(desired, &names::active(&desired.name), &Fields(fields))
+}
+
 /// The agent's configuration file.
 fn build_agent_config(desired: &Desired, sites: [Site; 2], fence: Option<Fence>) -> AgentConfig {
     let spec = &desired.spec;
@@ -694,11 +783,15 @@ fn build_agent_config(desired: &Desired, sites: [Site; 2], fence: Option<Fence>)
             term: gives_up.term.unsigned_abs(),
             attempt: gives_up.attempt.map_or(1, i32::unsigned_abs),
             unfinished_scan: gives_up.unfinished_scan,
+            clients_restart: gives_up.clients_restart,
         }),
-        revisions: match spec.revisions {
+        clients_restart: spec
+            .clients_restart
+            .map(|confirmed| agent_config::ClientsRestart { term: confirmed.term.unsigned_abs() }),
+        revisions: spec.revisions.map(|revisions| match revisions {
             Revisions::Independent => agent_config::Revisions::Independent,
             Revisions::Rising => agent_config::Revisions::Rising,
-        },
+        }),
         last_active: desired.last_active.clone(),
         agreed_term: desired.agreed_term,
         mappings: spec.mappings.iter().map(|mapping| mapping.prefixes.clone()).collect(),

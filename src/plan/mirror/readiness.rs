@@ -19,11 +19,7 @@ const EXPIRY_WARNING_PERIOD: SignedDuration = SignedDuration::from_hours(30 * 24
 const WARNING_LEAD: &str = "Warning: ";
 
 /// Whether a change of `spec.active` would switch the sites. `ready` says whether the target follows.
-pub(super) fn switchover_condition(
-    desired: &Desired,
-    agent: Option<&AgentStatus>,
-    ready: Option<&Statement>,
-) -> Statement {
+pub(super) fn switchover_condition(agent: Option<&AgentStatus>, ready: Option<&Statement>) -> Statement {
     let statement =
         |status, reason, message: String| Statement { type_: SWITCHOVER_READY, status, reason, message };
     let not_ready =
@@ -32,9 +28,9 @@ pub(super) fn switchover_condition(
     let Some(agent) = agent.filter(|agent| ready.status && agent.phase == AgentPhase::Streaming) else {
         return not_ready(ready.reason, "the mirror is not Ready.");
     };
-    if let Some(problem) =
-        agent.problem.as_ref().filter(|problem| problem.reason != ProblemReason::FenceMissing)
-    {
+    if let Some(problem) = agent.problem.as_ref().filter(|problem| {
+        !matches!(problem.reason, ProblemReason::FenceMissing | ProblemReason::RestartUnconfirmed)
+    }) {
         return not_ready(api_reason(problem.reason), "see the condition Stalled.");
     }
     if let Some(waiting) = waiting_plan_condition(agent) {
@@ -46,20 +42,7 @@ pub(super) fn switchover_condition(
     let Some(readiness) = &agent.readiness else {
         return statement(false, Reason::AgentStarting, "The agent has not checked that yet.".to_owned());
     };
-    let revisions_note = match desired.spec.revisions {
-        Revisions::Rising => "",
-        Revisions::Independent => {
-            " The sites have unrelated revisions, so a client that resumes a watch at the other one silently misses changes: \
-             restart all clients and those that cache their data, or set spec.revisions: Rising."
-        }
-    };
-    if desired.spec.fence.is_none() || desired.fence_is_left_over {
-        let why = format!(
-            "Nothing stops the writers for a switchover: set spec.fence, or use --writers-stopped.{revisions_note}"
-        );
-        return checked_by_agent(readiness, statement(false, Reason::FenceMissing, why));
-    }
-    let message = format!("A change of spec.active would switch the sites.{revisions_note}");
+    let message = "A change of spec.active would switch the sites.".to_owned();
     checked_by_agent(readiness, statement(true, Reason::Healthy, message))
 }
 
@@ -102,10 +85,9 @@ pub fn failover_gap_advice(name: &str, spec: &EtcdMirrorSpec, status: &EtcdMirro
     // The gap is the follower's, so it does not matter if the follower is given up.
     let loses_source = status.source.as_ref() == Some(&status.failover.as_ref()?.site);
     let remaining = status.target.as_ref()?;
-    (spec.revisions == Revisions::Rising && loses_source && status.revision_gap? > LARGEST_GAP).then(|| {
+    (spec.raises_revisions() && loses_source && status.revision_gap? > LARGEST_GAP).then(|| {
         format!(
-            "{remaining} was too many revisions behind for revisions: Rising, so it would stay closed to writers until you \
-             also run: kubectl quorate mirror raise-revision {name}."
+            "{remaining} was too many revisions behind, so it would stay closed to writers until you also run: kubectl quorate mirror raise-revision {name}. Or add clientsRestart: true to givesUp, and restart all clients."
         )
     })
 }

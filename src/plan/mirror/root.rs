@@ -14,11 +14,8 @@ pub(super) fn explicit_root_access<'a>(desired: &'a Desired, site: &MirrorSite) 
     desired.spec.fence.as_ref()?.root.iter().find(|root| root.site == site.name)
 }
 
-/// Root's Secrets at a site; `None` without a fence of roles, or if the spec neither names nor implies any.
+/// Root's Secrets at a site; `None` if the spec neither names nor implies any.
 pub fn access(desired: &Desired, site: &MirrorSite) -> Option<RootAccess> {
-    if desired.spec.fence.as_ref()?.mode != FenceMode::Roles {
-        return None;
-    }
     if let Some(root) = explicit_root_access(desired, site) {
         return Some(root.clone());
     }

@@ -203,6 +203,9 @@ pub(super) fn fill_numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, n
         status.revision_gap = None;
     }
     status.observes = agent.observes;
+    if let Some(readiness) = &agent.readiness {
+        status.confirmations = readiness.confirmations.iter().copied().map(confirmation).collect();
+    }
     // The agent measures the gap only while both sites answer, and it matters most when one is lost.
     status.revision_gap = agent.revision_gap.or(status.revision_gap);
     status.failover = agent.failover.as_ref().map(gives_up);
@@ -246,6 +249,7 @@ pub(super) fn fill_numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, n
             name: seen.name.clone(),
             cluster_id: seen.cluster_id.clone(),
             reachable: seen.reachable,
+            fenced: seen.fenced,
             message: seen.message.clone(),
         };
         status.sites = agent.sites.iter().map(site).collect();
@@ -259,6 +263,14 @@ fn gives_up(failover: &quorate_report::mirror::config::GivesUp) -> GivesUp {
         term: to_status_count(failover.term),
         attempt: i32::try_from(failover.attempt).ok().filter(|attempt| *attempt > 1),
         unfinished_scan: failover.unfinished_scan,
+        clients_restart: failover.clients_restart,
+    }
+}
+
+fn confirmation(needed: quorate_report::mirror::status::Confirmation) -> Confirmation {
+    match needed {
+        quorate_report::mirror::status::Confirmation::WritersStopped => Confirmation::WritersStopped,
+        quorate_report::mirror::status::Confirmation::ClientsRestart => Confirmation::ClientsRestart,
     }
 }
 
@@ -437,10 +449,11 @@ impl StatusInputs<'_> {
         let is_in_spec = self.desired.spec.gives_up.as_ref() == Some(&gives_up(failover));
         let lost = &failover.site;
         let remaining = &self.desired.other(&failover.site).name;
+        let restart = if failover.clients_restart { " --clients-restart" } else { "" };
         let gap = self.failover_gap_advice.as_ref().map(|gap| format!(" {gap}")).unwrap_or_default();
         (!is_in_spec).then(|| format!(
             "To go on at {remaining} without {lost}, commit `active: {remaining}` and `{failover}`, or run: kubectl quorate \
-             mirror switch {} --gives-up {lost}. Writes that only {lost} has will be missing.{gap}",
+             mirror switch {} --gives-up {lost}{restart}. Writes that only {lost} has will be missing.{gap}",
             self.desired.name
         ))
     }
@@ -554,7 +567,7 @@ fn all_conditions(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<State
         MirrorState::Paused | MirrorState::Stopped => None,
         MirrorState::Running => Some(following_statement(inputs)),
     };
-    let switchover = readiness::switchover_condition(inputs.desired, inputs.agent, following.as_ref());
+    let switchover = readiness::switchover_condition(inputs.agent, following.as_ref());
     let mut statements = Vec::from_iter(following.map(|following| ready_condition(inputs, following)));
     statements.extend(initial_sync_condition(before, inputs));
     statements.extend(in_sync_condition(inputs));

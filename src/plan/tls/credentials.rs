@@ -134,6 +134,8 @@ pub enum Auth {
     Unfinished,
     /// Auth is on, and the cluster's clients have an etcd user.
     On,
+    /// The spec has no auth, but a mirror's fence needs it.
+    ForFence,
 }
 
 impl Auth {
@@ -143,11 +145,12 @@ impl Auth {
             Self::Off => "Disabled",
             Self::Unfinished => "Unfinished",
             Self::On => "Enabled",
+            Self::ForFence => "Fence",
         }
     }
 
     pub fn of(word: &str) -> Option<Self> {
-        [Self::Off, Self::Unfinished, Self::On].into_iter().find(|auth| auth.word() == word)
+        [Self::Off, Self::Unfinished, Self::On, Self::ForFence].into_iter().find(|auth| auth.word() == word)
     }
 }
 

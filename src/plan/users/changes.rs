@@ -91,13 +91,28 @@ pub fn read_only(grant: &Grant) -> Grant {
     Grant { kind: PermissionKind::Read, range: grant.range.clone() }
 }
 
+/// The wanted permissions, and those for the parts of them that no fence closes.
+fn with_writable_rests(wanted: &[Grant], fences: &Fences) -> Vec<Grant> {
+    let mut grants = wanted.to_vec();
+    for rest in
+        wanted.iter().filter(|grant| fences.forbid(grant)).flat_map(|grant| fences.writable_rest(grant))
+    {
+        match grants.iter_mut().find(|grant| grant.range == rest.range) {
+            Some(same) if same.kind == PermissionKind::Read => same.kind = PermissionKind::ReadWrite,
+            Some(_) => {}
+            None => grants.push(rest),
+        }
+    }
+    grants
+}
+
 /// New permissions are granted before old ones are revoked, so that keys in both stay usable.
 fn permission_changes(role: &str, found: &[Grant], wanted: &[Grant], fences: &Fences) -> Vec<AuthChange> {
     let mut unmatched: Vec<Grant> = found.to_vec();
     let mut changes = Vec::new();
     let mut revocations = Vec::new();
     let revoke = |range: &Range| AuthChange::Revoke(role.to_owned(), range.clone());
-    for grant in wanted {
+    for grant in &with_writable_rests(wanted, fences) {
         // An existing permission stays if the fence revokes and restores it, or if its keys may not be mirrored at all.
         let is_recorded = fences.recorded.iter().any(|(other, range)| other == role && *range == grant.range);
         let is_kept = found.contains(grant) && (is_recorded || !fences.mirrors(&grant.range));

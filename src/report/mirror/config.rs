@@ -39,9 +39,12 @@ pub struct AgentConfig {
     /// A user's decision that a site is lost, and that `active` goes on without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gives_up: Option<GivesUp>,
-    /// Whether the revision rises across a switchover.
-    #[serde(default, skip_serializing_if = "Revisions::are_independent")]
-    pub revisions: Revisions,
+    /// Whether the revision rises across a switchover; absent: wherever it can, for the whole keyspace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revisions: Option<Revisions>,
+    /// A user's confirmation for one switchover in which the revision cannot rise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clients_restart: Option<ClientsRestart>,
     /// The site that was last active, as far as the file's writer knows. Used while a site does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_active: Option<ActiveSite>,
@@ -79,7 +82,7 @@ pub struct AgentConfig {
     /// Limits of the write rate.
     #[serde(default)]
     pub limits: RateLimits,
-    /// How writers are kept out of the old site during a switch; absent: switches are refused.
+    /// How writers are kept out of the old site during a switch; absent: by roles, wherever the agent's own user is root.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence: Option<Fence>,
     /// One-time requests of a user.
@@ -105,6 +108,17 @@ pub struct Site {
     /// The role of an EtcdCluster's client Secret. A fence of roles covers it if it exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_role: Option<String>,
+    /// Whether the site is to have auth only while it is fenced. The fence then turns auth on and off.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fence_switches_auth: bool,
+}
+
+/// A user's confirmation that all clients restart after a switchover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ClientsRestart {
+    /// The term that the switchover ends.
+    pub term: u64,
 }
 
 /// A user's decision that a site is lost.
@@ -120,6 +134,9 @@ pub struct GivesUp {
     /// Whether the remaining site may become active with a mix of old and new keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unfinished_scan: bool,
+    /// Whether all clients restart, so that the revision need not rise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub clients_restart: bool,
 }
 
 fn first_attempt() -> u32 {
@@ -131,7 +148,8 @@ impl std::fmt::Display for GivesUp {
     fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let attempt = if self.attempt > 1 { format!(", attempt: {}", self.attempt) } else { String::new() };
         let scan = if self.unfinished_scan { ", unfinishedScan: true" } else { "" };
-        write!(to, "givesUp: {{site: {}, term: {}{attempt}{scan}}}", self.site, self.term)
+        let restart = if self.clients_restart { ", clientsRestart: true" } else { "" };
+        write!(to, "givesUp: {{site: {}, term: {}{attempt}{scan}{restart}}}", self.site, self.term)
     }
 }
 
@@ -144,20 +162,12 @@ pub struct ActiveSite {
 }
 
 /// What happens to the revision in a switch.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Revisions {
     /// Each site has its own, unrelated revisions.
-    #[default]
     Independent,
     /// The new site begins above the old one, with its history compacted.
     Rising,
-}
-
-impl Revisions {
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde gives a reference")]
-    fn are_independent(&self) -> bool {
-        *self == Self::Independent
-    }
 }
 
 /// Names of credential files. An agent reads the files again when they change.
@@ -272,16 +282,6 @@ impl Requests {
     }
 }
 
-impl Fence {
-    /// Whether this fence applies to the switch that ends the given term.
-    pub fn counts_in(&self, term: u64) -> bool {
-        match self {
-            Self::Manual | Self::Roles { .. } => true,
-            Self::Stopped { term: stopped_in } => *stopped_in == term,
-        }
-    }
-}
-
 impl CredentialFiles {
     /// Root's credentials for a site. A missing CA is taken from the mirror's own credentials, and so is the
     /// certificate if root has a password.
@@ -328,9 +328,39 @@ impl AgentConfig {
         Self { active: site.to_owned(), ..self.clone() }
     }
 
-    /// Whether the agent keeps writers out itself.
+    /// Whether the agent keeps writers out itself, or tries to.
     pub fn fences_roles(&self) -> bool {
-        matches!(self.fence, Some(Fence::Roles { .. }))
+        self.fence != Some(Fence::Manual)
+    }
+
+    /// Whether the agent fences roles although the file does not ask for that.
+    pub fn has_default_fence(&self) -> bool {
+        matches!(self.fence, None | Some(Fence::Stopped { .. }))
+    }
+
+    /// Whether a user has stopped the writers for the switchover that ends this term.
+    pub fn are_writers_stopped(&self, term: u64) -> bool {
+        self.fence == Some(Fence::Manual) || self.fence == Some(Fence::Stopped { term })
+    }
+
+    /// Whether the fence turns auth on and off at a site.
+    pub fn fence_switches_auth(&self, site: &str) -> bool {
+        self.of_site(site, self.sites.each_ref()).fence_switches_auth
+    }
+
+    /// Whether the agent raises the revision of a site that becomes active, or tries to.
+    pub fn raises_revisions(&self) -> bool {
+        let is_whole = self.mappings.iter().flat_map(BTreeMap::values).all(String::is_empty);
+        self.revisions.map_or(is_whole, |revisions| revisions == Revisions::Rising)
+    }
+
+    /// Whether a user has confirmed that all clients restart when a site becomes active in this term. A failover may skip a term.
+    pub fn do_clients_restart(&self, term: u64) -> bool {
+        let is_of_failover = |gives_up: &GivesUp| {
+            gives_up.clients_restart && (1..=2).contains(&term.saturating_sub(gives_up.term))
+        };
+        self.clients_restart.is_some_and(|confirmed| term.checked_sub(1) == Some(confirmed.term))
+            || self.gives_up.as_ref().is_some_and(is_of_failover)
     }
 
     /// Sets the fingerprint, which changes whenever the request changes, but not with the endpoints.

@@ -116,6 +116,18 @@ pub struct Readiness {
     /// What a switchover would do to leased keys and locks, as whole sentences. A warning does not prevent a switchover.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// What a user must confirm for a switchover.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub confirmations: Vec<Confirmation>,
+}
+
+/// What a user must confirm where the agent cannot ensure it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Confirmation {
+    /// No fence keeps the writers out.
+    WritersStopped,
+    /// The revision cannot rise.
+    ClientsRestart,
 }
 
 impl AgentStatus {
@@ -225,8 +237,10 @@ reasons! {
     CheckpointDamaged,
     /// A resync would delete more keys than allowed without approval.
     PruneRefused,
-    /// A switch was requested, but no fence is set.
-    FenceMissing,
+    /// No fence is possible, and the user has not confirmed that the writers are stopped.
+FenceMissing,
+/// The revision cannot rise, and the user has not confirmed that all clients restart.
+RestartUnconfirmed,
     /// The fence cannot keep the writers out.
     FenceRefused,
     /// The sites cannot be switched now.
@@ -287,6 +301,9 @@ pub struct SiteSeen {
     /// Whether the site answers linearizable reads.
     #[serde(default)]
     pub reachable: bool,
+    /// Whether a fence keeps writers out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fenced: bool,
     /// Error message of the site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,

@@ -46,6 +46,14 @@ pub(super) enum Bug {
     FollowerUnchecked,
     /// The revisions between the last check of the follower and its promotion are not checked.
     PromotionUnchecked,
+    /// A site is fenced only by a switchover, as in an earlier release.
+    FollowerUnfenced,
+    /// The fence of a follower is recorded although the site was promoted meanwhile.
+    FencesPromoted,
+    /// The follower is padded ahead of the active site, as in an earlier release.
+    PadsAhead,
+    /// Sites with unrelated revisions are switched although no user has confirmed that all clients restart.
+    RestartUnasked,
 }
 
 impl Bug {
@@ -73,7 +81,14 @@ impl Bug {
         if self == Self::KeepsTerm && request == Request::TakeOver && site.is_active() {
             transaction.then.retain(|node| !matches!(node, Node::Put { key, .. } if *key == own_key("site")));
         }
+        if self == Self::FencesPromoted && request == Request::FenceFollower {
+            transaction.when.truncate(1);
+        }
         transaction
+    }
+
+    pub(super) fn change_padding(self, goal: i64) -> i64 {
+        if self == Self::PadsAhead { goal + MARGIN } else { goal }
     }
 
     /// Changes what a step has read.

@@ -209,7 +209,7 @@ impl Run {
                     .commit(Request::OtherWrite, Transaction { when, then, otherwise: Vec::new() });
                 self.ask_source(Box::pin(async { answer.await.map(|_| Event::SiteKeyWritten) }));
             }
-            Command::GrantHoldingLease | Command::Lease(_) | Command::Stop(_) => {
+            Command::GrantHoldingLease(_) | Command::Lease(_) | Command::Stop(_) => {
                 unreachable!("no key has a lease")
             }
         }

@@ -128,6 +128,9 @@ impl World {
         if request == Request::Promote {
             self.judge_promotion(site);
         }
+        if request == Request::FenceFollower && self.data(site).is_active() {
+            self.violate("F3: an active site is fenced as a follower");
+        }
         if let [Some(north), Some(south)] = [0, 1].map(|site| self.data(site).record())
             && (0..2).all(|site| self.data(site).is_active())
             && north.term == south.term
@@ -156,6 +159,14 @@ impl World {
         history
             .get(usize::try_from(write.revision).unwrap())
             .is_some_and(|changes| changes.contains(&write.change))
+    }
+
+    /// An agent begins to raise the revision of a site.
+    pub(super) fn judge_padding(&mut self, site: usize, goal: i64) {
+        let data = self.data(site);
+        if !data.is_active() && !data.had_attempt && goal > self.data(1 - site).etcd.revision {
+            self.violate("P7: the follower overtakes the active site");
+        }
     }
 
     /// An agent sends the transaction of a failover.

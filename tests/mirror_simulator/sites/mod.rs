@@ -47,7 +47,7 @@ fn simulate(seed: u64, bug: Bug, story: impl AsyncFnOnce(&Shared)) -> Outcome {
         let shared = Shared::new(World::new(seed, bug));
         if seed % 4 >= 2 {
             for place in &mut shared.get().places {
-                place.file.revisions = Revisions::Independent;
+                place.file.revisions = Some(Revisions::Independent);
             }
         }
         for side in 0..2 {

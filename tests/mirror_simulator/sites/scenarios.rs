@@ -341,3 +341,43 @@ fn an_old_site_that_is_restored_before_it_follows_keeps_its_new_writes() {
         pass(20).await;
     });
 }
+
+#[test]
+fn the_follower_is_read_only_from_the_first_copy() {
+    check(Bug::FollowerUnfenced, "R1", async |_| pass(1).await);
+}
+
+#[test]
+fn a_late_fence_of_the_follower_does_not_close_it_after_a_failover() {
+    check(Bug::FencesPromoted, "F3", async |pair| {
+        let lifted = Change { key: own_key("fence"), value: None, lease: 0 };
+        pair.get().places[SOUTH].data.etcd.write(vec![lifted]);
+        pair.hold(SOUTH, Request::FenceFollower).await;
+        pair.get().lose(NORTH);
+        pass(10).await;
+        pair.give_up(SOUTH);
+        pair.until("south is open", |world| world.data(SOUTH).is_active() && !world.data(SOUTH).is_closed)
+            .await;
+        pair.release(SOUTH);
+        pass(2).await;
+    });
+}
+
+#[test]
+fn the_follower_does_not_overtake_the_active_site() {
+    check(Bug::PadsAhead, "P7", async |pair| {
+        pair.switch(SOUTH).await;
+        pass(90).await;
+    });
+}
+
+#[test]
+fn sites_with_unrelated_revisions_are_switched_only_if_all_clients_restart() {
+    check(Bug::RestartUnasked, "P6", async |pair| {
+        for place in &mut pair.get().places {
+            place.file.revisions = Some(Revisions::Independent);
+        }
+        pair.ask_for_switch(SOUTH);
+        pass(20).await;
+    });
+}

@@ -47,6 +47,8 @@ pub(super) enum Request {
     BeginOpening,
     BeginLifting,
     OtherWrite,
+    /// Writes the record of a fence at a follower.
+    FenceFollower,
     RemovePermissions,
     GrantPermissions,
     Pad,
@@ -89,7 +91,11 @@ impl Request {
         match self {
             Self::Poll | Self::Pad => 0.005,
             Self::Read | Self::Copy | Self::OtherWrite => 0.02,
-            Self::Attempt | Self::RemovePermissions | Self::GrantPermissions | Self::Compact => 0.06,
+            Self::Attempt
+            | Self::FenceFollower
+            | Self::RemovePermissions
+            | Self::GrantPermissions
+            | Self::Compact => 0.06,
             Self::Cancel
             | Self::Promote
             | Self::TakeOver
@@ -163,7 +169,6 @@ impl World {
 
     /// Applies a transaction of an agent, and checks its result.
     fn apply(&mut self, agent: usize, site: usize, request: Request, transaction: &Transaction) -> TxnAnswer {
-        let rises = self.places[agent].file.revisions == Revisions::Rising;
         let data = &mut self.places[site].data;
         let before = data.etcd.keys.clone();
         let revision = data.etcd.revision;
@@ -171,7 +176,10 @@ impl World {
         if answer.revision == revision {
             return answer;
         }
-        data.is_raised = data.is_active() && (data.is_raised || !rises);
+        let term = data.record().map_or(0, |record| record.term);
+        let do_clients_restart = self.confirmed_restarts.range(term.saturating_sub(2)..term).next().is_some();
+        data.is_raised = data.is_active() && (data.is_raised || do_clients_restart);
+        data.had_attempt = request == Request::Attempt || (data.had_attempt && request != Request::Reverse);
         let changes =
             data.etcd.history.last().unwrap().iter().map(describe_change).collect::<Vec<_>>().join(" ");
         self.note(format!("{} at {}: {request:?} {}: {changes}", NAMES[agent], NAMES[site], answer.revision));
@@ -502,8 +510,8 @@ impl Site for SimulatedSite {
         self.look(Request::Read, |etcd| Head { identity: etcd.identity, revision: etcd.revision })
     }
 
-    fn alarms(&self) -> Reply<'_, Vec<String>> {
-        self.look(Request::Read, |_| Vec::new())
+    fn health(&self) -> Reply<'_, Health> {
+        self.look(Request::Read, |_| Health::default())
     }
 
     fn list_writable<'a>(&'a self, _: &'a Writers) -> Reply<'a, Vec<(String, Span)>, FenceError> {
@@ -512,14 +520,28 @@ impl Site for SimulatedSite {
 
     /// The permissions are removed only while the record exists. The real agent restores them afterwards if it is gone, so a crash
     /// between the two, while the other agent lifts the same fence, is not covered.
-    fn remove_permissions<'a>(&'a self, _: &'a Writers) -> Reply<'a, Removed, FenceError> {
+    fn remove_permissions<'a>(
+        &'a self,
+        _: &'a Writers,
+        purpose: Purpose<'a>,
+    ) -> Reply<'a, Removed, FenceError> {
         let site = self.site;
         Box::pin(async move {
-            let record = FenceRecord::default();
-            if self.read_fence().await? == 0 {
-                require_fence(
-                    self.change_fence(Guard::Modified(own_key("fence"), 0), put_fence(record.text())).await?,
-                )?;
+            let closure = Closure::default();
+            let has_record = self.read_fence().await? != 0;
+            let mut when = vec![Guard::Modified(own_key("fence"), 0)];
+            if let Purpose::Follows(record) = purpose {
+                let world = self.world.get();
+                if world.bug == Bug::FollowerUnfenced || (has_record && world.data(site).is_closed) {
+                    return Ok(Removed { closure, was_unchanged: true });
+                }
+                when.push(Guard::Value(own_key("site"), record.to_vec()));
+            }
+            if !has_record {
+                let request = if when.len() > 1 { Request::FenceFollower } else { Request::OtherWrite };
+                let transaction =
+                    Transaction { when, then: vec![put_fence(closure.record.text())], otherwise: Vec::new() };
+                require_fence(self.commit(request, transaction).await.map_err(fence_error)?.succeeded)?;
             }
             let removed = self.send(Request::RemovePermissions, move |world| {
                 let data = &mut world.places[site].data;
@@ -535,15 +557,16 @@ impl Site for SimulatedSite {
                 Ok(())
             });
             removed.await.map_err(fence_error)?;
-            Ok(Removed { value: record.text(), record })
+            Ok(Removed { closure, was_unchanged: false })
         })
     }
 
-    fn confirm_fence<'a>(&'a self, writers: &'a Writers, removed: &'a Removed) -> Reply<'a, (), FenceError> {
+    fn confirm_fence<'a>(&'a self, _: &'a Writers, removed: &'a Removed) -> Reply<'a, (), FenceError> {
         Box::pin(async {
-            let is_unchanged = Guard::Value(own_key("fence"), removed.value.clone());
-            require_fence(self.change_fence(is_unchanged, put_fence(removed.value.clone())).await?)?;
-            self.check_fence(writers).await
+            let value = removed.closure.record.text();
+            require_fence(
+                self.change_fence(Guard::Value(own_key("fence"), value.clone()), put_fence(value)).await?,
+            )
         })
     }
 
@@ -556,7 +579,7 @@ impl Site for SimulatedSite {
         Box::pin(async { require_fence(holds.await.map_err(fence_error)?) })
     }
 
-    fn restore_permissions(&self) -> Reply<'_, bool, FenceError> {
+    fn restore_permissions(&self, _: bool) -> Reply<'_, bool, FenceError> {
         let site = self.site;
         Box::pin(async move {
             let fenced_at = self.read_fence().await?;
@@ -578,6 +601,8 @@ impl Site for SimulatedSite {
     /// The added revisions have no changes, so that they cost little.
     fn raise_revision(&self, _: i64, goal: i64) -> Reply<'_, i64> {
         let site = self.site;
+        let goal = self.world.get().bug.change_padding(goal);
+        self.world.get().judge_padding(site, goal);
         self.send(Request::Pad, move |world| {
             let etcd = &mut world.places[site].data.etcd;
             etcd.revision = etcd.revision.max(goal);
@@ -603,7 +628,7 @@ impl Site for SimulatedSite {
     }
 
     // No key has a lease here: see `locks`.
-    fn list_sessions<'a>(&'a self, _: &'a Keyspace) -> Reply<'a, Vec<i64>> {
+    fn list_sessions<'a>(&'a self, _: &'a Keyspace) -> Reply<'a, Vec<LeaseInfo>> {
         self.look(Request::Read, |_| Vec::new())
     }
 
@@ -611,7 +636,7 @@ impl Site for SimulatedSite {
         self.look(Request::Read, |_| ())
     }
 
-    fn expire_copies<'a>(&'a self, _: &'a Keyspace) -> Reply<'a, ()> {
+    fn expire_copies<'a>(&'a self, _: &'a Keyspace, _: &'a Expiry) -> Reply<'a, ()> {
         self.look(Request::Read, |_| ())
     }
 

@@ -57,6 +57,9 @@ pub(super) async fn watch_status(world: Shared) {
         for side in 0..2 {
             let Some(status) = world.status(side) else { continue };
             world.judge_status(side, &status);
+            if world.bug == Bug::RestartUnasked {
+                world.confirm_restart(side);
+            }
             if let Some(plan) = status.plan.filter(|_| world.bug.approves_unasked()) {
                 world.places[side].file.requests.resync = Some(plan.hash);
             }
@@ -85,8 +88,20 @@ impl World {
         file.done = status.done;
     }
 
-    /// A user approves the plan that an agent shows.
+    /// Writes into an agent's file that all clients restart, if its status asks for that. Returns the term.
+    fn confirm_restart(&mut self, side: usize) -> Option<u64> {
+        let status = self.status(side)?;
+        let term = status.term.filter(|_| {
+            status.problem.is_some_and(|problem| problem.reason == ProblemReason::RestartUnconfirmed)
+        })?;
+        self.places[side].file.clients_restart = Some(ClientsRestart { term });
+        Some(term)
+    }
+
+    /// A user approves the plan that an agent shows, and confirms what it asks for.
     pub(super) fn approve(&mut self, side: usize) {
+        let confirmed = self.confirm_restart(side);
+        self.confirmed_restarts.extend(confirmed);
         let Some(status) = self.status(side) else { return };
         let Some(plan) = status.plan else { return };
         if self.places[side].file.requests.resync.as_ref() == Some(&plan.hash) {
@@ -109,8 +124,13 @@ impl World {
     pub(super) fn give_up(&mut self, remaining: usize) {
         let is_wrong = self.has_faults && self.chance(0.2);
         let term = self.data(remaining).record().map_or(1, |record| record.term) + u64::from(is_wrong);
-        let guess =
-            GivesUp { site: NAMES[1 - remaining].to_owned(), term, attempt: 1, unfinished_scan: true };
+        let guess = GivesUp {
+            site: NAMES[1 - remaining].to_owned(),
+            term,
+            attempt: 1,
+            unfinished_scan: true,
+            clients_restart: false,
+        };
         let offered = self.status(remaining).and_then(|status| status.failover);
         self.commit(remaining, Some(offered.unwrap_or(guess)));
     }
@@ -156,7 +176,11 @@ impl World {
             })
         };
         let source = self.data(active);
-        self.data(1 - active).follows(source) && !source.is_closed && self.are_equal() && (0..2).all(is_calm)
+        self.data(1 - active).follows(source)
+            && !source.is_closed
+            && self.data(1 - active).is_closed
+            && self.are_equal()
+            && (0..2).all(is_calm)
     }
 
     fn are_equal(&self) -> bool {

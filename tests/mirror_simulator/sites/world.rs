@@ -35,6 +35,7 @@ pub(super) fn index(name: &str) -> usize {
 }
 
 /// What a backup of a site contains.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 #[derive(Clone)]
 pub(super) struct Data {
     pub(super) etcd: Etcd,
@@ -44,13 +45,15 @@ pub(super) struct Data {
     pub(super) has_clients: bool,
     /// Whether the revision is above the other site's since the site last followed.
     pub(super) is_raised: bool,
+    /// Whether a switchover to this site was attempted since it began to follow.
+    pub(super) had_attempt: bool,
 }
 
 impl Data {
     pub(super) fn empty(site: usize) -> Self {
         let mut etcd = Etcd::new(0xa + site as u64);
         etcd.identity.applied = FIRST_APPLIED_INDEX;
-        Self { etcd, is_closed: false, has_clients: false, is_raised: false }
+        Self { etcd, is_closed: false, has_clients: false, is_raised: false, had_attempt: false }
     }
 
     pub(super) fn record(&self) -> Option<SiteRecord> {
@@ -117,6 +120,8 @@ pub(super) struct World {
     pub(super) places: [Place; 2],
     pub(super) commit: Commit,
     pub(super) earlier_commits: Vec<Commit>,
+    /// The terms at whose end a user restarts all clients.
+    pub(super) confirmed_restarts: BTreeSet<u64>,
     /// Whether requests meet faults.
     pub(super) has_faults: bool,
     /// Whether clients write to the active site.
@@ -149,7 +154,7 @@ impl Shared {
 impl World {
     /// North has keys, and neither site knows of a mirror.
     pub(super) fn new(seed: u64, bug: Bug) -> Self {
-        let text = r#"{"id": "default", "active": "north", "revisions": "Rising", "ignore": ["/local/.*"],
+        let text = r#"{"id": "default", "active": "north",  "ignore": ["/local/.*"],
             "fence": {"Roles": {"root": {"north": {}, "south": {}}}},
             "sites": [{"name": "north", "endpoints": ["north"]}, {"name": "south", "endpoints": ["south"]}]}"#;
         let place = |site: usize| Place {
@@ -172,6 +177,7 @@ impl World {
             places: [0, 1].map(place),
             commit: Commit { active: 0, gives_up: None },
             earlier_commits: Vec::new(),
+            confirmed_restarts: BTreeSet::new(),
             has_faults: false,
             has_writers: true,
             has_careless_user: false,
@@ -272,6 +278,9 @@ impl World {
 
     pub(super) fn commit(&mut self, active: usize, gives_up: Option<GivesUp>) {
         self.note(format!("commit: active {}, {gives_up:?}", NAMES[active]));
+        self.confirmed_restarts.extend(
+            gives_up.as_ref().filter(|gives_up| gives_up.clients_restart).map(|gives_up| gives_up.term),
+        );
         self.earlier_commits.push(std::mem::replace(&mut self.commit, Commit { active, gives_up }));
     }
 

@@ -237,13 +237,23 @@ impl Machine {
             return;
         }
         let Some((stored, _)) = &self.stored else { return };
-        let continues =
-            stored.config.is(&self.settings.config) && !self.settings.resync && self.clearance.is_none();
+        let continues = stored.config.is(&self.settings.config)
+            && !self.settings.resync
+            && self.clearance.is_none()
+            && !self.lacks_classes();
         if continues && matches!(stored.position, Position::Stream { .. }) {
             self.position = stored.position.clone();
             self.assembler = Assembler::new(self.position.known());
             self.open_watch();
         }
+    }
+
+    /// Whether the checkpoint is of a format up to 5, whose copies of leased keys all have the shortest class.
+    fn lacks_classes(&self) -> bool {
+        let is_earlier = |(stored, _): &(Checkpoint, Vec<u8>)| {
+            stored.position.scan().is_none() && stored.last_change.is_none()
+        };
+        self.settings.config.leases == LeasePolicy::Strip && self.stored.as_ref().is_some_and(is_earlier)
     }
 
     /// Drops the watch and its events.
@@ -333,6 +343,8 @@ impl Machine {
             Some("a plan was approved")
         } else if self.settings.resync {
             Some("it was asked for")
+        } else if self.lacks_classes() {
+            Some("an earlier release has not kept the TTLs of leased keys")
         } else {
             (self.position.scan().is_some() && may_have_findings).then_some(self.scan_start.0)
         };

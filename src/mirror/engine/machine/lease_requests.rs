@@ -48,7 +48,10 @@ impl Machine {
 
     /// Notes which leases of these changes are still unknown, so that they are requested. Returns whether the changes can
     /// be sent now.
-    pub(super) fn ensure_leases(&mut self, ops: &[Op]) -> bool {
+    pub(super) fn ensure_leases(&mut self, ops: &mut [Op]) -> bool {
+        if !self.recreates_leases() {
+            return self.assign_holding_leases(ops);
+        }
         let mut wanted = BTreeSet::new();
         for op in ops {
             if let Lease::Same(id) = op.lease()
@@ -85,13 +88,18 @@ impl Machine {
         if !self.leases.wanted.is_empty() && self.leases.source_lane.is_free(now) {
             self.leases.source_lane.begin(now);
             let ids = self.leases.wanted.iter().copied().take(LEASES_PER_REQUEST).collect();
-            self.commands.push(Command::Lease(LeaseRequest::Grant(ids)));
+            let request =
+                if self.recreates_leases() { LeaseRequest::Grant(ids) } else { LeaseRequest::ReadTtls(ids) };
+            self.commands.push(Command::Lease(request));
         }
     }
 
     /// Runs at every tick and renews the leases that are due.
     pub(super) fn keep_leases(&mut self) {
         self.leases.ticks += 1;
+        if self.leases.wanted.is_empty() {
+            self.classes.forget_if_old(self.leases.ticks);
+        }
         if self.stage == Stage::Running {
             self.leases.forget_unused(self.position.whole());
         }
@@ -125,6 +133,11 @@ impl Machine {
                     self.leases.learn(id, seconds, requested_at + keep_alive_interval(seconds));
                 }
             }
+            LeaseAnswer::Ttls(ttls) => {
+                self.leases.source_lane.end(now, is_complete);
+                self.leases.wanted.clear();
+                self.classes.learn(ttls);
+            }
             LeaseAnswer::Expired(gone, revision) => {
                 self.leases.source_lane.end(now, is_complete);
                 self.leases.on_checked(&gone, revision);
@@ -134,7 +147,7 @@ impl Machine {
 
     /// The target refused a transaction because a lease does not exist. etcd does not say which one.
     pub(super) fn on_no_lease(&mut self, flight: Option<&InFlightWrite>) {
-        self.has_holding_lease = false;
+        self.classes.granted.clear();
         let mut ids = BTreeSet::new();
         if let Some(flight) = flight {
             collect_lease_ids(&flight.transaction.then, &mut ids);

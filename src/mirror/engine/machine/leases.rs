@@ -51,6 +51,8 @@ pub enum LeaseRequest {
     Keep(Vec<(i64, i64)>),
     /// Find out which of these leases the source no longer has: [`LeaseAnswer::Expired`].
     FindExpired(Vec<i64>),
+    /// Read the TTLs that these source leases were granted with: [`LeaseAnswer::Ttls`].
+    ReadTtls(Vec<i64>),
 }
 
 /// Results of a request. A lease that is missing from them got no answer.
@@ -62,13 +64,15 @@ pub enum LeaseAnswer {
     Kept(Vec<(i64, i64)>),
     /// The source no longer had these leases at this revision or earlier.
     Expired(Vec<i64>, i64),
+    /// TTLs in seconds; 0 if the source no longer has the lease.
+    Ttls(Vec<(i64, i64)>),
 }
 
 /// All known leases and the running requests.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LeaseLedger {
     pub(super) known: BTreeMap<i64, KnownLease>,
-    /// Leases that must be granted before anything else can be written.
+    /// Leases that must be granted, or whose TTL must be read, before anything else can be written.
     pub(super) wanted: BTreeSet<i64>,
     /// Number of grants that have ended, answered or not (E4).
     pub(super) grants: u64,

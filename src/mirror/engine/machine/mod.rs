@@ -14,6 +14,7 @@
 
 mod begin;
 mod claim;
+mod classes;
 mod count;
 mod foreign;
 mod foreign_checks;
@@ -118,8 +119,8 @@ pub enum Command {
         /// Last revision.
         through: i64,
     },
-    /// Make sure that the holding leases exist: [`Event::HoldingLeaseGranted`].
-    GrantHoldingLease,
+    /// Make sure that the holding leases of a class exist: [`Event::HoldingLeaseGranted`].
+    GrantHoldingLease(TtlClass),
     /// Make a linearizable read of the source, and then get its status, on the same connection: [`Event::Sample`].
     SampleSource {
         /// Whether to use another endpoint and a new connection.
@@ -278,7 +279,7 @@ enum TargetRequest {
     WriteRecord { record: records::Record, bytes: usize },
     WriteData,
     CountKeys,
-    GrantHoldingLease,
+    GrantHoldingLease(TtlClass),
 }
 
 /// State of the machine.
@@ -421,8 +422,7 @@ pub struct Machine {
     position: Position,
     policy: InitialSyncPolicy,
     in_flight: Option<InFlightWrite>,
-    /// Whether this run has made sure that the holding leases exist.
-    has_holding_lease: bool,
+    classes: classes::Classes,
     leases: leases::LeaseLedger,
     link: Link,
     /// Set while a sample is requested.
@@ -598,7 +598,7 @@ impl Machine {
             stored: None,
             position: Position::Stream { revision: 0, offset: 0 },
             in_flight: None,
-            has_holding_lease: false,
+            classes: classes::Classes::default(),
             leases: leases::LeaseLedger::default(),
             link: Link::Down,
             pending_sample: None,
@@ -667,7 +667,7 @@ impl Machine {
             TargetRequest::TakeOver
             | TargetRequest::WriteRecord { .. }
             | TargetRequest::WriteData
-            | TargetRequest::GrantHoldingLease => true,
+            | TargetRequest::GrantHoldingLease(_) => true,
             TargetRequest::ReadOwnKeys | TargetRequest::CountKeys => false,
         };
         let is_starting = matches!(self.stage, Stage::ReadingOwnKeys | Stage::TakingOver);

@@ -174,7 +174,7 @@ impl Machine {
             pending.push_back(PendingOp { source_key: source_key.clone(), op, is_counted_delete: false });
         }
         let modified = key.modified;
-        let op = key.remedy(self.settings.config.leases);
+        let op = key.remedy();
         let op = if self.scan.vacant { op } else { Op::IfUnchanged(modified, Box::new(op)) };
         pending.push_back(PendingOp { source_key, op, is_counted_delete });
     }

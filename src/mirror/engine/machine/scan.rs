@@ -257,10 +257,19 @@ impl Machine {
         let (source, _) = page.entries.make_contiguous().split_at(count_before_bound);
         let leases = self.settings.config.leases;
         let holding = self.settings.id.holding_leases();
-        let compared = match compare(&self.keyspace, leases, holding, source, &target.entries) {
+        let mut compared = match compare(&self.keyspace, leases, holding, source, &target.entries) {
             Ok(compared) => compared,
             Err(Nameless(key)) => return self.stop(Stop::Nameless(key)),
         };
+        if self.stage == Stage::Running {
+            let Some(short_lived) = self.find_short_lived_copies(source, &target.entries) else {
+                self.scan.page = Some(PageInMemory { target: TargetPart::Known(target), ..page });
+                return;
+            };
+            compared.equal -= short_lived.len() as u64;
+            compared.differing.extend(short_lived);
+            compared.differing.sort_by(|one, other| one.key.cmp(&other.key));
+        }
         page.awaited_check = self.revision_to_check(&compared.differing, target.revision);
         if page.awaited_check > checked_through {
             self.foreign.saw(page.awaited_check);

@@ -74,17 +74,18 @@ impl Machine {
     /// Writes changes together with the target's new position, and the last change of the source that it then has.
     pub(super) fn commit_stream(
         &mut self,
-        ops: Vec<Op>,
+        mut ops: Vec<Op>,
         position: Position,
         last_change: Option<LastChange>,
         effect: Effect,
     ) {
-        if !self.ensure_leases(&ops) {
+        if !self.ensure_leases(&mut ops) {
             return;
         }
         let (Some((stored, previous)), Some(sample)) = (&self.stored, &self.sample) else { return };
-        if !self.has_holding_lease && ops.iter().any(|op| op.lease() == Lease::Holding) {
-            return self.ask_target(TargetRequest::GrantHoldingLease, Command::GrantHoldingLease);
+        if let Some(class) = self.ungranted_class(&ops) {
+            return self
+                .ask_target(TargetRequest::GrantHoldingLease(class), Command::GrantHoldingLease(class));
         }
         let next = Checkpoint {
             counter: stored.counter + 1,
@@ -231,6 +232,7 @@ impl Machine {
         let Some(flight) = self.in_flight.take() else { return };
         self.foreign.wrote(revision);
 
+        self.classes.forget_if_old(self.leases.ticks);
         self.stats.transactions += 1;
         self.stats.operations += flight.changes as u64;
         self.stats.bytes += flight.bytes as u64;
@@ -337,7 +339,7 @@ impl Machine {
             }
             Some(TargetRequest::WriteRecord { record, .. }) => drop(self.due_records.insert(record)),
             // Requested again when needed.
-            Some(TargetRequest::CountKeys | TargetRequest::GrantHoldingLease) | None => {}
+            Some(TargetRequest::CountKeys | TargetRequest::GrantHoldingLease(_)) | None => {}
         }
     }
 
@@ -379,9 +381,9 @@ impl Machine {
     }
 
     pub(super) fn on_holding_lease_granted(&mut self) {
-        if self.target_request == Some(TargetRequest::GrantHoldingLease) {
+        if let Some(TargetRequest::GrantHoldingLease(class)) = self.target_request {
             self.target_request = None;
-            self.has_holding_lease = true;
+            self.classes.granted.insert(class);
         }
     }
 

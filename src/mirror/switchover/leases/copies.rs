@@ -82,7 +82,10 @@ impl ActiveLeases {
 
     /// All leases with their TTLs, except the holding leases of other mirrors.
     fn copied_leases(&self) -> impl Iterator<Item = (i64, i64)> {
-        self.ttls.iter().map(|(lease, ttl)| (*lease, *ttl)).filter(|(_, ttl)| *ttl < HOLDING_SECONDS)
+        self.ttls
+            .iter()
+            .map(|(lease, ttl)| (*lease, *ttl))
+            .filter(|(_, ttl)| TtlClass::of_holding_lease(*ttl).is_none())
     }
 
     /// Renews the copies of all leases.

@@ -17,6 +17,8 @@ pub struct LeaseInfo {
     pub id: i64,
     /// The TTL in seconds that the lease gets with each renewal.
     pub granted_ttl: i64,
+    /// Seconds until the lease expires, unless it is renewed.
+    pub remaining_ttl: i64,
     pub keys: AttachedKeys,
 }
 
@@ -76,6 +78,17 @@ pub(crate) async fn describe_all(client: &Client, id: &MirrorId) -> Result<Vec<L
     read_lease_details(client, list_ids(client, id).await?).await
 }
 
+/// The IDs of the mirror's holding leases that may have keys. The leases of a class are granted together, so the first one shows
+/// whether the class is in use.
+pub(crate) async fn list_holding_ids(client: &Client, id: &MirrorId) -> Result<Vec<i64>, Error> {
+    let holding = id.holding_leases();
+    let probes = TtlClass::all().map(async |class| {
+        let first = with_deadline(client.lease_client().time_to_live(holding.ids(class).start, None)).await?;
+        Ok::<_, Error>((first.granted_ttl() > 0).then_some(class))
+    });
+    Ok(holding.of_classes(futures::future::try_join_all(probes).await?.into_iter().flatten()))
+}
+
 async fn describe_one(client: &Client, id: i64) -> Result<Option<LeaseInfo>, Error> {
     let mut leases = client.lease_client();
     let (answer, keys) =
@@ -93,5 +106,5 @@ async fn describe_one(client: &Client, id: i64) -> Result<Option<LeaseInfo>, Err
             Err(error) => return Err(error),
         };
     let exists = answer.granted_ttl() > 0;
-    Ok(exists.then(|| LeaseInfo { id, granted_ttl: answer.granted_ttl(), keys }))
+    Ok(exists.then(|| LeaseInfo { id, granted_ttl: answer.granted_ttl(), remaining_ttl: answer.ttl(), keys }))
 }

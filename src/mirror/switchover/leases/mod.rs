@@ -6,8 +6,9 @@
 //! - **Invariant (L1), one holder:** after a planned switchover no two clients believe that they hold one lock. With `Strip` the old
 //!   site's leases are revoked before the new site's copies begin to expire ([`sessions`]). With `Recreate` the fence denies their
 //!   renewal, and the copies live longer than a client waits for that ([`copies`]).
-//! - **Invariant (L2), no silent early expiry:** no key expires earlier than at its source, unless the readiness check has
-//!   reported how many will ([`warnings`]). The check also names the cases in which L1 does not hold.
+//! - **Invariant (L2), no early expiry:** no key expires at the new site before it would have at the old one. With `Strip` a key gets
+//!   the whole TTL of its class. In a switchover it gets the time that was left, unless it is a contender ([`sessions`]). The
+//!   readiness check names the keys that `Skip` leaves out, and the cases in which L1 does not hold ([`warnings`]).
 //! - **Invariant (L3), the order stays:** the holder and the waiters of a lock keep their order, and no two of them have the same
 //!   `create_revision`, which would make both owners ([`queues`], [`order`]).
 //! - **Invariant (L4), no key lives for ever:** the copies of leased keys expire once their site is no follower, also if the old

@@ -51,12 +51,35 @@ pub(crate) async fn list_sessions(
     old: &Client,
     id: &MirrorId,
     keyspace: &Keyspace,
-) -> Result<Vec<i64>, Error> {
+) -> Result<Vec<LeaseInfo>, Error> {
     let mut leases = describe_all(old, id).await?;
-    leases.retain(|lease| lease.granted_ttl < HOLDING_SECONDS && ending_of(lease, keyspace) == Ending::Wait);
+    leases.retain(|lease| {
+        TtlClass::of_holding_lease(lease.granted_ttl).is_none() && ending_of(lease, keyspace) == Ending::Wait
+    });
     leases
         .sort_by_cached_key(|lease| !lease.listed_keys().iter().any(|key| queue_of(key, lease.id).is_some()));
-    Ok(leases.iter().take(MAX_LISTED).map(|lease| lease.id).collect())
+    Ok(leases)
+}
+
+/// The IDs of the sessions that fit into the list.
+pub(crate) fn listed_ids(sessions: &[LeaseInfo]) -> Vec<i64> {
+    sessions.iter().take(MAX_LISTED).map(|lease| lease.id).collect()
+}
+
+/// The time that is left to the keys of the old site's sessions, by their names at the new site (L2). Keys of the shortest class
+/// and contenders are left out: they expire once the sessions have ended (L1). `keyspace` is that of the reverse mirror.
+pub fn remaining_classes(sessions: &[LeaseInfo], keyspace: &Keyspace) -> BTreeMap<Vec<u8>, TtlClass> {
+    let mut classes = BTreeMap::new();
+    for lease in sessions.iter().filter(|lease| TtlClass::of(lease.granted_ttl) > TtlClass::SHORTEST) {
+        // etcd rounds the remaining time down.
+        let class = TtlClass::of((lease.remaining_ttl + 1).min(lease.granted_ttl));
+        for key in lease.listed_keys().iter().filter(|key| queue_of(key, lease.id).is_none()) {
+            if let Fate::Mirrored(name) = keyspace.of_target(key) {
+                classes.insert(name, class);
+            }
+        }
+    }
+    classes
 }
 
 /// The operation that stores a list; an empty one is deleted.

@@ -29,7 +29,8 @@ pub fn warnings_about_leases(
     leases: &[LeaseInfo],
     keyspace: &Keyspace,
 ) -> Vec<String> {
-    let mut warnings = Vec::from_iter(early_expiry(policy, leases, keyspace));
+    let mut warnings = Vec::from_iter(describe_skipped_keys(policy, leases, keyspace));
+    warnings.extend(describe_ignored_lock(leases, keyspace));
     let mut locks = BTreeMap::<&[u8], Vec<&LeaseInfo>>::new();
     for lease in leases {
         for prefix in lease.mirrored_keys(keyspace, Side::Source).filter_map(|key| queue_of(key, lease.id)) {
@@ -47,18 +48,29 @@ pub fn warnings_about_leases(
     warnings
 }
 
-fn early_expiry(policy: LeasePolicy, leases: &[LeaseInfo], keyspace: &Keyspace) -> Option<String> {
-    let (longest_kept, fate) = match policy {
-        LeasePolicy::Strip => (GRACE_SECONDS, "with a longer TTL would expire a minute after a switchover"),
-        LeasePolicy::Skip => (0, "with a lease would be missing after a switchover"),
-        LeasePolicy::Recreate => return None,
-    };
-    let cut_short = leases.iter().filter(|lease| lease.granted_ttl > longest_kept);
-    let count: usize = cut_short.map(|lease| lease.mirrored_keys(keyspace, Side::Source).count()).sum();
+fn describe_ignored_lock(leases: &[LeaseInfo], keyspace: &Keyspace) -> Option<String> {
+    let locks = leases.iter().flat_map(|lease| {
+        let ignored = lease.listed_keys().iter().filter(|key| keyspace.of_source(key) == Fate::Ignored);
+        ignored.filter_map(|key| queue_of(key, lease.id))
+    });
+    Some(format!(
+        "The lock or election {} is held, but an ignore pattern keeps it from the other site, where it is free. Remove the pattern, unless each site has its own lock.",
+        shown(locks.min()?)
+    ))
+}
+
+fn describe_skipped_keys(policy: LeasePolicy, leases: &[LeaseInfo], keyspace: &Keyspace) -> Option<String> {
+    if policy != LeasePolicy::Skip {
+        return None;
+    }
+    let count: usize = leases.iter().map(|lease| lease.mirrored_keys(keyspace, Side::Source).count()).sum();
     // Only the first digit, so that the status does not change with every check.
     let count = count - count % 10_usize.pow(count.checked_ilog10()?);
     let keys = if count == 1 { "key" } else { "keys" };
-    Some(format!("At least {} {keys} {fate}; leases: Recreate keeps the TTLs.", grouped(count)))
+    Some(format!(
+        "At least {} {keys} with a lease would be missing after a switchover; leases: Strip copies them.",
+        grouped(count)
+    ))
 }
 
 fn why_unprotected(
@@ -71,9 +83,6 @@ fn why_unprotected(
         |lease: &&LeaseInfo| lease.mirrored_keys(keyspace, Side::Source).count() < lease.listed_keys().len();
     match (policy, renewals) {
         (LeasePolicy::Skip, _) => Some("with leases: Skip it is free at once. Use Strip or Recreate"),
-        (LeasePolicy::Strip, _) if contenders.iter().any(|lease| lease.granted_ttl > GRACE_SECONDS) => Some(
-            "its TTL is above the minute after which Strip frees it. Shorten the TTL, or use leases: Recreate",
-        ),
         (LeasePolicy::Strip, _) if contenders.iter().any(has_other_keys) => Some(
             "its lease also has keys outside the mirror, so it is not revoked. Give the lock a lease of its own",
         ),

@@ -325,7 +325,7 @@ async fn ask_for_fences(
 ) -> Option<Vec<String>> {
     let status = status.filter(|status| status.handover.is_none())?;
     let identity = credentials.operator.as_ref()?;
-    if status.auth.as_deref().and_then(Auth::of) != Some(Auth::On) {
+    if !matches!(status.auth.as_deref().and_then(Auth::of), Some(Auth::On | Auth::ForFence)) {
         return Some(Vec::new());
     }
     let leader = addresses.get(status.leader.as_ref()?)?;
@@ -337,7 +337,8 @@ async fn ask_for_fences(
 }
 
 /// Asks for the state of etcd's auth: always while it differs from the spec, and every [`AUTH_CHECK_INTERVAL`] while it is on as
-/// wanted. Nothing is asked during a handover, or while auth is neither wanted nor known to be on.
+/// wanted. Nothing is asked during a handover, or while auth is neither wanted nor known to be on, unless a mirror's fence may
+/// turn it on.
 async fn ask_for_auth_state(
     context: &Context,
     desired: &Desired,
@@ -351,13 +352,18 @@ async fn ask_for_auth_state(
     let identity = credentials.operator.as_ref()?;
     let last_state = status.and_then(|status| status.auth.as_deref()).and_then(Auth::of);
     let wanted = desired.spec.auth.enabled;
-    let never_used = !wanted && last_state.is_none_or(|last_state| last_state == Auth::Off);
+    let is_off = last_state.is_none_or(|last_state| last_state == Auth::Off);
+    let never_used = !wanted && is_off && !desired.is_mirror_site;
     // The client's user of an adopted cluster is created when spec.handover is removed.
     let awaits_end_of_handover = last_state == Some(Auth::Unfinished) && desired.spec.handover.is_some();
     let awaits_auth = status.is_some_and(EtcdClusterStatus::awaits_auth);
-    let is_settled = wanted && !awaits_auth && (last_state == Some(Auth::On) || awaits_end_of_handover);
-    if never_used || (is_settled && !context.memory.is_due(&desired.uid, Question::Auth, AUTH_CHECK_INTERVAL))
-    {
+    // An agent that does not know yet that the spec has auth turns it off when it lifts its fence (F5).
+    let is_fenced = status.is_some_and(|status| !status.fenced_by.is_empty());
+    let is_on = !awaits_auth && !is_fenced && (last_state == Some(Auth::On) || awaits_end_of_handover);
+    let is_settled = if wanted { is_on } else { is_off || last_state == Some(Auth::ForFence) };
+    let interval =
+        if desired.is_mirror_site || !wanted { FENCES_CHECK_INTERVAL } else { AUTH_CHECK_INTERVAL };
+    if never_used || (is_settled && !context.memory.is_due(&desired.uid, Question::Auth, interval)) {
         return None;
     }
     let user = names::client_certificate(&desired.name);
@@ -366,8 +372,12 @@ async fn ask_for_auth_state(
         if !context.auth_store.is_auth_enabled(member).await? {
             return Ok::<_, AuthError>(Auth::Off);
         }
-        let is_finished =
-            !wanted || last_state == Some(Auth::On) || context.auth_store.has_role(member, &user).await?;
+        if !wanted {
+            // The record of a fence is written before auth is turned on, and so is read afterwards.
+            let fences = context.auth_store.list_fences(member).await.ok_or(AuthError::Deadline)?;
+            return Ok(if fences.is_empty() { Auth::On } else { Auth::ForFence });
+        }
+        let is_finished = last_state == Some(Auth::On) || context.auth_store.has_role(member, &user).await?;
         Ok(if is_finished { Auth::On } else { Auth::Unfinished })
     };
     // An ill member must not delay the observation, which its clients wait for.

@@ -1,0 +1,122 @@
+//! Keeps the follower's fence as the file asks, while the mirror copies.
+//!
+//! - **Invariant (F3), the follower is read-only:** it is fenced as soon as it has its record. A fence that is refused never stops the
+//!   copying; the readiness check reports it.
+//! - **Invariant (F6), only what the file asks for:** an edit lifts whatever the fence no longer covers.
+//! - An upgrade changes no permission. A site that began to follow under format 5 stays as it is until `fence` is edited. The key
+//!   `unfenced` has the setting with which the first newer agent found it.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use quorate_report::mirror::config::{AgentConfig, Fence};
+use tokio::time::Instant;
+
+use super::engine_settings::writers;
+use super::run::Agent;
+use crate::config::MirrorId;
+use crate::store::checkpoint::{SiteRecord, SiteRole, to_json};
+use crate::switchover::permissions::{FenceError, Purpose};
+use crate::switchover::site::{RequestError, Site};
+
+/// How often the readings are checked for a change of the follower.
+const READING_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// How often the users and roles are checked, which others may have changed.
+const FENCE_CHECK_INTERVAL: Duration = Duration::from_mins(1);
+/// Pause after a request that has failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+impl Agent {
+    pub(super) async fn keep_follower_fenced(&self, config: &AgentConfig, id: &MirrorId) -> Infallible {
+        let follower = config.other(&config.active);
+        let mut checked = None;
+        let mut check_at = Instant::now();
+        loop {
+            // A restore shows as another record of the fence, or as a silence.
+            let reading = self.reading(follower);
+            let seen = reading.sight.records().filter(|own| !own.is_active()).map(|own| own.fenced_at);
+            if seen.is_some() && (seen != checked || Instant::now() >= check_at) {
+                let pause = match Box::pin(self.adjust_fence(config, id, follower)).await {
+                    Ok(()) => FENCE_CHECK_INTERVAL,
+                    Err(FenceError::Refused(why)) => {
+                        tracing::debug!("{follower} is not fenced: {why}");
+                        FENCE_CHECK_INTERVAL
+                    }
+                    Err(FenceError::Failed(why)) => {
+                        tracing::info!("the fence of {follower} was not checked: {why}");
+                        RETRY_PAUSE
+                    }
+                };
+                check_at = Instant::now() + pause;
+            }
+            checked = seen;
+            tokio::time::sleep(READING_CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn adjust_fence(
+        &self,
+        config: &AgentConfig,
+        id: &MirrorId,
+        follower: &str,
+    ) -> Result<(), FenceError> {
+        let logins = self.logins(config, id, follower);
+        let site = logins.strongest();
+        let failed = |error: RequestError| FenceError::Failed(error.to_string());
+        let Some(stored) = logins.own().read_own_key("site").await.map_err(failed)? else { return Ok(()) };
+        let Some(record) =
+            SiteRecord::parse(&stored.value).ok().filter(|record| record.role == SiteRole::Follower)
+        else {
+            return Ok(());
+        };
+        if !record.read_only && !track_fence_edits(config, logins.own()).await.map_err(failed)? {
+            return Ok(());
+        }
+        let adjusted = match writers(config, follower)
+            .map_err(|problem| FenceError::Refused(problem.message))?
+        {
+            Some(writers) => match site.remove_permissions(&writers, Purpose::Follows(&stored.value)).await {
+                Ok(removed) if removed.was_unchanged => Ok(()),
+                Ok(removed) => site
+                    .confirm_fence(&writers, &removed)
+                    .await
+                    .inspect(|()| tracing::info!("{follower} is read-only")),
+                Err(error) => Err(error),
+            },
+            None => site.restore_permissions(config.fence_switches_auth(follower)).await.map(drop),
+        };
+        // The file no longer has root's credentials, which the former one had.
+        let former = self
+            .state()
+            .last_with_root
+            .clone()
+            .filter(|_| !matches!(config.fence, Some(Fence::Roles { .. })));
+        match (adjusted, former) {
+            (Err(FenceError::Refused(_)), Some(former)) => {
+                let root = self.logins(&former, id, follower);
+                root.strongest().restore_permissions(former.fence_switches_auth(follower)).await.map(drop)
+            }
+            (adjusted, _) => adjusted,
+        }
+    }
+}
+
+/// Records the setting of `fence` with which this follower is first found, and returns whether it was edited since.
+async fn track_fence_edits(config: &AgentConfig, follower: &dyn Site) -> Result<bool, RequestError> {
+    let setting = match &config.fence {
+        None | Some(Fence::Stopped { .. }) => "default".to_owned(),
+        Some(Fence::Manual) => "Manual".to_owned(),
+        Some(Fence::Roles { roles, .. }) => to_json(roles),
+    };
+    let Some(stored) = follower.read_own_key("unfenced").await? else {
+        follower
+            .write_if(vec![follower.is_absent("unfenced")], vec![follower.put_op("unfenced", setting)])
+            .await?;
+        return Ok(false);
+    };
+    if stored.value != setting.as_bytes() && !stored.value.is_empty() {
+        // An edit counts even if it is reverted.
+        follower.write(vec![follower.put_op("unfenced", "")]).await?;
+    }
+    Ok(stored.value != setting.as_bytes())
+}
