@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::problems::refusal_problem;
-use super::run::COMPARISON_RETRY_PAUSE;
+use super::run::{Agent, COMPARISON_RETRY_PAUSE};
 use super::status::Problem;
-use super::switchover::Switchover;
+
 use crate::client::changes::{Changes, Wanted, name_keys, read_changes};
 use crate::engine::plan::describe;
 use crate::engine::resync::Counts;
@@ -54,7 +54,17 @@ pub(super) struct LastWrites {
     pub(super) changes: Changes,
 }
 
-impl Switchover<'_> {
+/// The comparisons of one switchover.
+pub(super) struct Comparison<'a> {
+    pub(super) agent: &'a Agent,
+    pub(super) pair: BothSides,
+    /// The mirrored keys, with the old site as the source.
+    pub(super) keyspace: Keyspace,
+    /// Whether the agent keeps writers out. Otherwise a user has stopped them.
+    pub(super) fences_writers: bool,
+}
+
+impl Comparison<'_> {
     /// Compares all keys, and fails if any differ. Retries for a while if no comparison is possible yet.
     pub(super) async fn compare_all_keys(&self) -> Result<VerifyResult, Problem> {
         let mut tries = 0;
@@ -81,7 +91,7 @@ impl Switchover<'_> {
                 self.compare_changes_since(equal.source)
             );
             let (Some(follower), Some((verdict, changes))) = (untouched?, compared?) else {
-                if self.writers.is_none() {
+                if !self.fences_writers {
                     // The user has stopped the writers already, so a long comparison delays no client.
                     return Ok(equal);
                 }
@@ -122,7 +132,7 @@ impl Switchover<'_> {
                 return Ok(Compared { verdict: verdict?, untouched_through });
             }
             // To compare all keys takes too long for fenced writers to wait.
-            if self.writers.is_some() {
+            if self.fences_writers {
                 return Err(refusal_problem(
                     "it is not known whether other clients have written to the follower".to_owned(),
                 ));

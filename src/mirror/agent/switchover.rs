@@ -10,7 +10,9 @@ use std::time::Duration;
 use futures::future::LocalBoxFuture;
 use tokio::time::Instant;
 
-use super::comparison::{Equal, LastWrites, last_revision, read_source_changes, within_drain_limit};
+use super::comparison::{
+    Comparison, Equal, LastWrites, last_revision, read_source_changes, within_drain_limit,
+};
 use super::config::{AgentConfig, Fence, Revisions};
 use super::engine_settings::{run_request, writers};
 use super::handover::{self, Handover};
@@ -21,7 +23,6 @@ use super::reversal::{describe_late_writes, reverse_after_switchover};
 use super::run::Agent;
 use super::status::Problem;
 use crate::engine::machine::Mode;
-use crate::keyspace::Keyspace;
 use crate::run::Ended;
 use crate::stop::Stop;
 use crate::switchover::permissions::{Removed, Writers};
@@ -41,16 +42,15 @@ const MAX_GAP_FOR_FENCE: i64 = 10_000;
 
 /// One try to switch the sites.
 pub(super) struct Switchover<'a> {
-    pub(super) agent: &'a Agent,
+    agent: &'a Agent,
     /// The configuration of the old direction.
     old: &'a AgentConfig,
     /// Name of the new site.
     to: &'a str,
-    pub(super) pair: BothSides,
-    /// The mirrored keys, with the old site as the source.
-    pub(super) keyspace: Keyspace,
+    pair: BothSides,
+    comparison: Comparison<'a>,
     /// The old site's writers; `None` if a user has stopped them.
-    pub(super) writers: Option<Writers>,
+    writers: Option<Writers>,
     /// When the agent began to keep writers out.
     pub(super) closed_at: Cell<Option<Instant>>,
 }
@@ -84,13 +84,20 @@ struct Promoted {
 impl<'a> Switchover<'a> {
     pub(super) fn new(agent: &'a Agent, old: &'a AgentConfig) -> Result<Self, Problem> {
         let pair = agent.both_sites(old)?;
+        let writers = writers(old, &old.active)?;
+        let comparison = Comparison {
+            agent,
+            pair: pair.clone(),
+            keyspace: pair.forward_keyspace()?,
+            fences_writers: writers.is_some(),
+        };
         Ok(Self {
             agent,
             old,
             to: old.other(&old.active),
-            keyspace: pair.forward_keyspace()?,
             pair,
-            writers: writers(old, &old.active)?,
+            comparison,
+            writers,
             closed_at: Cell::new(None),
         })
     }
@@ -142,11 +149,11 @@ impl<'a> Switchover<'a> {
         within_drain_limit(raised).await.map_err(|_| too_slow())?;
         // A requested resync may be what the switchover needs.
         if self.agent.run_request(self.old)?.settings.resync {
-            within_drain_limit(self.wait_until_copied(0)).await?;
+            within_drain_limit(self.comparison.wait_until_copied(0)).await?;
         }
-        let equal = Equal::of(&self.compare_all_keys().await?);
+        let equal = Equal::of(&self.comparison.compare_all_keys().await?);
         let handover = Box::pin(handover::prepare_handover(self.old, &self.pair)).await?;
-        let equal = within_drain_limit(self.catch_up(equal)).await?;
+        let equal = within_drain_limit(self.comparison.catch_up(equal)).await?;
         if self.revision_gap().is_some_and(|gap| gap > MAX_GAP_FOR_FENCE) {
             return Err(too_slow());
         }
@@ -186,12 +193,12 @@ impl<'a> Switchover<'a> {
             let (confirmed, handed_over, changes) = tokio::join!(
                 confirmed,
                 handed_over,
-                read_source_changes(&self.pair, &self.keyspace, equal.source)
+                read_source_changes(&self.pair, &self.comparison.keyspace, equal.source)
             );
             confirmed?;
             handed_over?;
             let Some(changes) = changes else { return Ok(None) };
-            self.wait_until_copied(last_revision(&changes)).await?;
+            self.comparison.wait_until_copied(last_revision(&changes)).await?;
             Ok(Some(LastWrites { equal, changes }))
         };
         let last_writes = self.within_fence_deadline(within_drain_limit(copied)).await?;
@@ -223,7 +230,7 @@ impl<'a> Switchover<'a> {
         match (&self.writers, last_writes) {
             (Some(writers), _) => {
                 self.within_fence_deadline(async {
-                    let compared = self.compare_again(last_writes).await?;
+                    let compared = self.comparison.compare_again(last_writes).await?;
                     let old = self.pair.old.strongest();
                     let (holds, deleted) = tokio::join!(old.check_fence(writers), attempt.delete_unsent(old));
                     holds?;
@@ -235,10 +242,10 @@ impl<'a> Switchover<'a> {
             (None, Some(LastWrites { changes, .. })) => {
                 // Check first that the writers have stopped, because their writes would also look like differences.
                 self.require_no_writes_since(changes.through).await?;
-                self.compare_again(last_writes).await
+                self.comparison.compare_again(last_writes).await
             }
             (None, None) => {
-                let compared = self.compare_again(None).await?;
+                let compared = self.comparison.compare_again(None).await?;
                 self.require_no_writes_since(compared.verdict.revision).await?;
                 Ok(compared)
             }
@@ -269,7 +276,9 @@ impl<'a> Switchover<'a> {
                     return Err(error.into());
                 }
                 // The last transaction of the engine may have come after the comparison.
-                Err(_) => compared = self.within_fence_deadline(self.compare_again(last_writes)).await?,
+                Err(_) => {
+                    compared = self.within_fence_deadline(self.comparison.compare_again(last_writes)).await?
+                }
             }
             tries += 1;
         }
