@@ -350,6 +350,8 @@ async fn a_scan_that_was_asked_for_once_is_done_once() {
     until_it_says(&agent, "that a client has written", foreign).await;
     assert_eq!(held(&pair.target, "/k/00001").await[&b"/k/00001".to_vec()].value, b"of a client");
     file.change(|config| config.requests.resync = Some("twice".to_owned()));
+    let plan = until_it_says(&agent, "its plan", |status| status.plan.is_some()).await.plan.unwrap();
+    file.change(|config| config.requests.resync = Some(plan.hash));
     alike(&pair.source, "/k/", &pair.target, "/k/").await;
 }
 
