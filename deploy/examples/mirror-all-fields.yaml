@@ -26,6 +26,7 @@ spec:
   # Only after the loss of a site, as status.failover says. It counts in that term only.
   givesUp: {site: north, term: 7, attempt: 2, unfinishedScan: true}
   revisions: Independent
+  # Or, if all keys keep their names: `prefixes: [/catalogs/, /inventory/]`.
   mappings:
     - prefixes:
         south: /catalogs/
@@ -33,7 +34,7 @@ spec:
     - prefixes:
         south: /inventory/
         north: /cookbooks/
-  ignore: ["/inventory/locks/etcd(/.*)?"]
+  ignore: ["/inventory/cache(/.*)?"]
   ignoreSite: south
   state: Running
   initialSync: AddOnly

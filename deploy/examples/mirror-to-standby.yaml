@@ -1,4 +1,4 @@
-# A second cluster, and a mirror that copies all keys of the EtcdCluster main to it, except for locks.
+# A second cluster, and a mirror that copies all keys of the EtcdCluster main to it, except for a cache.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
@@ -14,4 +14,4 @@ spec:
     - {name: south, clusterRef: {name: main}}
     - {name: north, clusterRef: {name: standby}}
   active: south
-  ignore: ["/app/locks/.*"]
+  ignore: ["/app/cache/.*"]

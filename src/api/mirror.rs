@@ -132,6 +132,8 @@ use crate::{crd, mirror_rules, rules};
 #[x_kube(validation = mirror_rules::ignore_site_is_a_site())]
 #[x_kube(validation = mirror_rules::mappings_name_both_sites())]
 #[x_kube(validation = mirror_rules::mappings_are_disjoint())]
+#[x_kube(validation = mirror_rules::prefixes_exclude_mappings())]
+#[x_kube(validation = mirror_rules::rising_has_no_prefixes())]
 #[x_kube(validation = mirror_rules::fence_reaches_both_sites())]
 #[x_kube(validation = mirror_rules::roots_are_of_sites())]
 #[x_kube(validation = mirror_rules::agent_is_at_a_site())]
@@ -169,17 +171,27 @@ pub struct EtcdMirrorSpec {
     #[x_kube(validation = mirror_rules::id_can_be_a_key())]
     #[x_kube(validation = mirror_rules::id_stays())]
     pub id: String,
+    /// Key prefixes to mirror, such as /app/, which have the same name at both sites. It cannot be used with mappings.
+    /// Default: the whole keyspace. An edit takes effect like an edit of mappings.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 32), inner(length(max = 512)))]
+    #[x_kube(validation = mirror_rules::prefixes_are_disjoint())]
+    #[x_kube(validation = mirror_rules::prefixes_are_not_the_mirrors())]
+    pub prefixes: Vec<String>,
     /// Key prefixes to mirror, with their names at both sites. Default: the whole keyspace. An edit takes effect at
     /// once, by a scan of both sides that writes only differences. Keys that were not mirrored before follow the rules
     /// of a first sync.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 32))]
     pub mappings: Vec<MirrorMapping>,
-    /// Regular expressions for keys that are neither copied nor deleted. Each must match the whole key. Default: none.
+    /// Regular expressions for keys that are neither copied nor deleted. Each must match the whole key, such as /cache/.*
+    /// for all keys below /cache/. A new one in the form of a glob or a bare prefix is refused. Default: none.
     /// An edit takes effect like an edit of mappings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 64), inner(length(max = 4096)))]
     #[x_kube(validation = mirror_rules::patterns_are_short())]
+    #[x_kube(validation = mirror_rules::first_patterns_are_no_globs())]
+    #[x_kube(validation = mirror_rules::added_patterns_are_no_globs())]
     pub ignore: Vec<String>,
     /// Name of the site at which the patterns of ignore are matched with the names of keys, whichever site is active.
     /// Default: the site that is active when the mirror starts for the first time.
@@ -229,6 +241,16 @@ pub struct EtcdMirrorSpec {
     /// The Pod that copies. Place it near the site that follows. An edit restarts it, and it continues where it was.
     #[serde(default)]
     pub agent: AgentSpec,
+}
+
+impl EtcdMirrorSpec {
+    /// The selected keys, whether `mappings` or `prefixes` names them. Empty for the whole keyspace.
+    pub fn all_mappings(&self) -> Vec<MirrorMapping> {
+        let at_both_sites = |prefix: &String| MirrorMapping {
+            prefixes: self.sites.iter().map(|site| (site.name.clone(), prefix.clone())).collect(),
+        };
+        self.mappings.iter().cloned().chain(self.prefixes.iter().map(at_both_sites)).collect()
+    }
 }
 
 /// A site that is lost.
@@ -325,7 +347,7 @@ pub struct MirrorMapping {
     /// Name of the prefix at each site, by the site's name; both sites are required. An empty prefix means the whole
     /// keyspace.
     #[schemars(extend("maxProperties" = 4))]
-    #[x_kube(validation = mirror_rules::prefixes_are_not_the_mirrors())]
+    #[x_kube(validation = mirror_rules::mappings_are_not_the_mirrors())]
     pub prefixes: BTreeMap<String, String>,
 }
 

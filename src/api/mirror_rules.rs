@@ -131,7 +131,35 @@ pub(crate) fn mappings_are_disjoint() -> Rule {
     )
 }
 
+pub(crate) fn prefixes_exclude_mappings() -> Rule {
+    Rule::new("!has(self.prefixes) || self.prefixes.size() == 0 || !has(self.mappings) || self.mappings.size() == 0")
+        .message(
+            "prefixes and mappings both select the keys. Use only mappings, with the same prefix for both sites where \
+             the names stay.",
+        )
+}
+
+pub(crate) fn rising_has_no_prefixes() -> Rule {
+    Rule::new("!has(self.prefixes) || self.prefixes.size() == 0 || !has(self.revisions) || self.revisions != 'Rising'")
+        .message(
+            "revisions Rising compacts the history of all keys, also of other applications outside the prefixes. Use \
+             Independent, or remove prefixes.",
+        )
+}
+
+pub(crate) fn prefixes_are_disjoint() -> Rule {
+    Rule::new("self.all(one, self.exists_one(other, one.startsWith(other)))").message(
+        "prefixes overlap: one begins with another one, so a key would be mirrored twice. Keep only the shorter one.",
+    )
+}
+
 pub(crate) fn prefixes_are_not_the_mirrors() -> Rule {
+    Rule::new("self.all(prefix, !prefix.startsWith('/__quorate/mirror/'))").message(
+        "prefixes may not begin with /__quorate/mirror/, where mirrors keep their checkpoints. Use another prefix.",
+    )
+}
+
+pub(crate) fn mappings_are_not_the_mirrors() -> Rule {
     Rule::new("self.all(site, !self[site].startsWith('/__quorate/mirror/'))").message(
         "mappings: prefixes may not begin with /__quorate/mirror/, where mirrors keep their checkpoints. Use \
          another prefix.",
@@ -143,6 +171,26 @@ pub(crate) fn patterns_are_short() -> Rule {
         "ignore: a pattern must have from 1 to 1024 characters, because every key is matched with it. Use several short \
          patterns.",
     )
+}
+
+/// A CEL expression for whether `pattern` has the form of a glob or a bare prefix, like `refused_form` in
+/// `src/report/mirror/config.rs`. The group in the last alternative passes over escapes and classes.
+const IS_GLOB: &str =
+    r"pattern.matches(r'(?s)^\*|/\*|/$|^(\\.|\[(\\.|[^\]\\])*\]|[^\\\[])*[a-zA-Z0-9_:-]\*')";
+const GLOB_MESSAGE: &str = "ignore: a new pattern looks like a glob or a bare prefix, such as /cache/* or /cache/, so the keys \
+     would be copied. Use a regular expression that matches the whole key, such as /cache/.* for the keys below /cache/.";
+
+/// For a new object, and for one that had no `ignore`. One rule cannot also cover [`added_patterns_are_no_globs`]: the apiserver
+/// knows no size of `oldSelf.value()`, and so assumes an unlimited cost for a search in it.
+pub(crate) fn first_patterns_are_no_globs() -> Rule {
+    Rule::new(format!("oldSelf.hasValue() || self.all(pattern, !{IS_GLOB})"))
+        .optional_old_self(true)
+        .message(GLOB_MESSAGE)
+}
+
+/// Stored patterns pass, also when the status is written or other patterns change.
+pub(crate) fn added_patterns_are_no_globs() -> Rule {
+    Rule::new(format!("self.all(pattern, pattern in oldSelf || !{IS_GLOB})")).message(GLOB_MESSAGE)
 }
 
 pub(crate) fn endpoints_are_there() -> Rule {

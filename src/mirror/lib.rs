@@ -33,6 +33,7 @@ pub mod discarded;
 pub mod engine;
 pub mod keyspace;
 pub mod metrics;
+pub mod patterns;
 pub mod release;
 pub mod run;
 pub mod serve;

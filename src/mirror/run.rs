@@ -30,6 +30,7 @@ use crate::engine::machine::{
 use crate::engine::pace::{Pace, Pacer};
 use crate::engine::plan::describe;
 use crate::keyspace::{InvalidKeyspace, Keyspace, Side};
+use crate::patterns::{refuse_globs, warn_of_partial_matches};
 use crate::stop::Stop;
 use crate::text::shown;
 
@@ -77,6 +78,8 @@ pub struct RunRequest {
     pub target: Access,
     /// Limits of the write rate.
     pub pace: Pace,
+    /// Whether a glob or a bare prefix is refused, unless the checkpoint has it. In Kubernetes the apiserver has decided that.
+    pub refuses_new_globs: bool,
 }
 
 /// State of a mirror, for status and metrics.
@@ -391,6 +394,9 @@ struct Session<'a> {
     denial_limit: Option<Duration>,
     /// Since when source or target has denied what the mirror needs, at times or always.
     denied_since: Option<Instant>,
+    /// The patterns that the checkpoint lacks, until they are tried on the source's keys before the first write.
+    new_patterns: Vec<String>,
+    request: &'a RunRequest,
     shared_report: &'a SharedReport,
 }
 
@@ -398,7 +404,7 @@ impl<'a> Session<'a> {
     fn new(
         settings: RunSettings,
         keyspace: &Keyspace,
-        request: &RunRequest,
+        request: &'a RunRequest,
         shared_report: &'a SharedReport,
         begun: Instant,
     ) -> Self {
@@ -431,6 +437,8 @@ impl<'a> Session<'a> {
             begun,
             denial_limit,
             denied_since: None,
+            new_patterns: Vec::new(),
+            request,
             shared_report,
         }
     }
@@ -442,6 +450,13 @@ impl<'a> Session<'a> {
         let mut commands = std::mem::take(&mut self.first_commands);
         loop {
             for command in commands.drain(..) {
+                if !self.new_patterns.is_empty()
+                    && matches!(command, Command::Commit(_) | Command::WriteSiteKey(_))
+                {
+                    let RunRequest { source, settings, .. } = self.request;
+                    let patterns = std::mem::take(&mut self.new_patterns);
+                    Box::pin(warn_of_partial_matches(source, &settings.config, &patterns)).await;
+                }
                 if let Some(stop) = self.execute(command) {
                     return (stop, self.machine.has_checkpoint());
                 }
@@ -454,13 +469,23 @@ impl<'a> Session<'a> {
                 Some(reply) = self.watch_replies.recv(), if self.machine.wants_events() => reply,
             };
             self.record_outcome(&event, problem);
+            let has_read_checkpoint = matches!(event, Event::OwnKeys(_));
             commands = self.machine.handle(event);
+            if has_read_checkpoint && let Some(stop) = self.check_new_patterns() {
+                return (stop, self.machine.has_checkpoint());
+            }
             self.source.set_held_up(self.machine.is_held_up());
             self.report();
             if let Some(stop) = self.check_denials() {
                 return (stop, self.machine.has_checkpoint());
             }
         }
+    }
+
+    /// Notes the patterns that the checkpoint lacks. Returns the reason to stop, if one of them is refused.
+    fn check_new_patterns(&mut self) -> Option<Stop> {
+        self.new_patterns = self.machine.new_patterns();
+        refuse_globs(&self.new_patterns).filter(|_| self.request.refuses_new_globs).map(Stop::Agent)
     }
 
     /// The reason to stop, if source or target has denied a request for too long.

@@ -162,7 +162,7 @@ pub enum Stop {
     )]
     RoleTooNarrow(String),
     /// An agent's own problem, such as a file that cannot be used, a missing decision, or writers that are still kept
-    /// out.
+    /// out. Also a refused ignore pattern, with or without an agent.
     #[error("{}", .0.message)]
     Agent(Problem),
 }

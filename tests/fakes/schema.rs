@@ -10,8 +10,14 @@ use serde_json::Value;
 /// By kind. Compiling the rules takes far longer than checking an object.
 static COMPILED: LazyLock<BTreeMap<String, CompiledSchema>> = LazyLock::new(|| {
     let kinds = all_crds().into_iter().map(|definition| definition.spec.names.kind);
-    kinds.map(|kind| (kind.clone(), compile_schema(&schema_of(&kind)))).collect()
+    kinds.map(|kind| (kind.clone(), compile_schema(&with_nullable_old_self(&schema_of(&kind))))).collect()
 });
+
+/// With `optionalOldSelf` the apiserver gives a rule an optional value, but `kube_cel` the value itself or null.
+fn with_nullable_old_self(schema: &Value) -> Value {
+    let text = schema.to_string().replace("oldSelf.hasValue()", "(oldSelf != null)");
+    serde_json::from_str(&text.replace("oldSelf.value()", "oldSelf")).unwrap()
+}
 
 pub fn schema() -> Value {
     schema_of("EtcdCluster")

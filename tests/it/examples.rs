@@ -101,7 +101,7 @@ fn the_mirror_with_all_fields_has_them_all() {
     let schema = schema_of("EtcdMirror");
     let mut missing = Vec::new();
     absent("spec", schema.pointer("/properties/spec").unwrap(), object.get("spec").unwrap(), &mut missing);
-    assert_eq!(missing, Vec::<String>::new());
+    assert_eq!(missing, ["spec.prefixes"], "only this one, which excludes mappings");
 }
 
 #[test]

@@ -397,6 +397,28 @@ fn the_apiservers_defaults_are_no_difference_but_a_manual_edit_is() {
 }
 
 #[test]
+fn prefixes_are_mappings_with_one_name_at_both_sites() {
+    let mapping = |prefix: &str| json!({"prefixes": {"south": prefix, "north": prefix}});
+    let short = desired(&json!({"prefixes": ["/a/", "/b/"]}));
+    let long = desired(&json!({"mappings": [mapping("/a/"), mapping("/b/")]}));
+    assert_eq!((&short.spec, &short.pair), (&long.spec, &long.pair));
+    assert_eq!(file(&decide(&short, &ready_to_start())).mappings.len(), 2);
+
+    let mut both = object(&json!({"mappings": [mapping("/a/")]}));
+    both.spec.prefixes = vec!["/b/".to_owned()];
+    assert_eq!(Desired::of(&both, &Installation::of("quorate:test")).unwrap_err().field, "prefixes");
+}
+
+#[test]
+fn an_agent_does_not_compare_by_itself_with_the_mode_on_request() {
+    let plan = decide(&desired(&json!({"verify": {"mode": "OnRequest"}})), &ready_to_start());
+    let text = manifest(&plan, ObjectKind::ConfigMap, "dc-agent")["data"]["config.yaml"].as_str().unwrap();
+    let mounted = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(mounted.path(), text).unwrap();
+    assert_eq!(quorate_mirror::agent::file::read(mounted.path()).unwrap().verify, None);
+}
+
+#[test]
 fn an_edit_changes_the_fingerprint_and_a_new_member_list_does_not() {
     let observed = answering(&desired(&json!({})), streaming());
     let fingerprint = |plan: &Plan| plan.fingerprint.clone().unwrap();

@@ -35,8 +35,14 @@ const KEYWORDS: [&str; 20] = [
 /// A rule with this beginning passes for every stored value. Without `optionalOldSelf` the apiserver would skip it for new objects.
 const UNLESS_UNCHANGED: &str = "(oldSelf.hasValue() && self == oldSelf.value()) ||";
 
+/// Beginnings of other rules that every stored spec passes: they check only a field or an item that it does not have.
+const ONLY_ADDITIONS: [&str; 3] =
+    ["oldSelf.hasValue() ||", "self.all(pattern, pattern in oldSelf ||", "!has(self.prefixes) ||"];
+
 fn spares_stored_values(rule: &Value) -> bool {
-    rule["optionalOldSelf"] == true && rule["rule"].as_str().unwrap().starts_with(UNLESS_UNCHANGED)
+    let text = rule["rule"].as_str().unwrap();
+    (rule["optionalOldSelf"] == true && text.starts_with(UNLESS_UNCHANGED))
+        || ONLY_ADDITIONS.iter().any(|beginning| text.starts_with(beginning))
 }
 
 fn new_constraints(path: &str, schema: &Value) -> Vec<String> {

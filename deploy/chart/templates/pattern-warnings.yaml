@@ -1,5 +1,5 @@
 {{- if or .Values.crds.enabled .Values.aggregateRoles }}
-{{- /* It only warns, also in a dry run, of the patterns that likely_mistake in src/report/mirror/config.rs finds. */}}
+{{- /* It only warns, also in a dry run, of the patterns that likely_mistake in src/report/mirror/config.rs finds, and that the CRD accepts. */}}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -17,25 +17,29 @@ spec:
     - name: has-patterns
       expression: has(object.spec.ignore)
   variables:
-    {{- /* The group at the beginning of the longer expressions passes over escapes and classes. */}}
-    - name: globs
-      expression: >-
-        object.spec.ignore.filter(p, p.startsWith('*') || p.contains('/*') ||
-        p.matches(r'^(\\.|\[[^\]]*\]|[^\\\[])*[a-zA-Z0-9_:-]\*'))
-    - name: prefixes
-      expression: object.spec.ignore.filter(p, p.endsWith('/'))
+    - name: lists
+      expression: object.spec.ignore.filter(p, p.matches(', ?/'))
+    - name: spaced
+      expression: object.spec.ignore.filter(p, p.matches(r'^\s|\s$'))
+    - name: anchored
+      expression: object.spec.ignore.filter(p, p.startsWith('^') && p.matches('[a-zA-Z0-9]$'))
+    {{- /* The group at the beginning passes over escapes and classes. */}}
     - name: bytewise
       expression: >-
         object.spec.ignore.filter(p, !p.matches(r'\(\?[a-z-]*u') &&
         p.matches(r'^(\\.|\[[^\]]*\]|[^\\\[])*(\\w|\[[^\]]*(\\w|[^[:ascii:]])|\.($|[^*+]))'))
   validations:
-    - expression: size(variables.globs) == 0
+    - expression: size(variables.lists) == 0
       messageExpression: >-
-        'spec.ignore has regular expressions, but this looks like a glob: ' + variables.globs.join(', ') +
-        r'. Write .* for any text, as in /locks/.* or .*\.lock'
-    - expression: size(variables.prefixes) == 0
+        'A pattern in spec.ignore looks like a list, but a comma matches only a comma: ' + variables.lists.join(', ') +
+        '. Write one pattern for each part'
+    {{- /* The apiserver drops a message with a line break, so this one does not quote the patterns. */}}
+    - expression: size(variables.spaced) == 0
+      message: A pattern in spec.ignore has white space at an end, which a key must have too. Remove it
+    - expression: size(variables.anchored) == 0
       messageExpression: >-
-        'A pattern in spec.ignore must match a whole key: ' + variables.prefixes.join(', ') + '. Append .* for the keys below it'
+        'A pattern in spec.ignore must match a whole key, also with ^: ' + variables.anchored.join(', ') +
+        '. Append .* for the keys that begin so'
     - expression: size(variables.bytewise) == 0
       messageExpression: >-
         r'Patterns in spec.ignore match bytes, so \w, a class and a single dot match no character such as ü: ' +

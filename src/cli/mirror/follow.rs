@@ -13,6 +13,7 @@ use quorate_mirror::agent::{file, ignored};
 use quorate_mirror::client::connect::check_certificates;
 use quorate_mirror::engine::machine::{Mode, Phase, View};
 use quorate_mirror::engine::resync::Difference;
+use quorate_mirror::patterns::{count_matching_keys, partial_matches};
 use quorate_mirror::release::renew_holding_lease;
 use quorate_mirror::run::{Ended, Report, RunRequest, SharedReport, Trouble, run};
 use quorate_mirror::serve::serve;
@@ -115,7 +116,12 @@ pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
     if compare {
         return print_result(&verify(&source, &target, &settings.id).await?);
     }
-    run_engine(RunRequest { settings, source, target, pace }, &process, Stop::to_string).await
+    run_engine(
+        RunRequest { settings, source, target, pace, refuses_new_globs: true },
+        &process,
+        Stop::to_string,
+    )
+    .await
 }
 
 /// Runs the engine without an agent. `message` describes a stop in terms of the flags or of the file.
@@ -149,9 +155,12 @@ async fn run_engine(
     let streams = || shared_report.read().view.as_ref().is_some_and(|view| view.phase == Phase::Stream);
     let count = ignored::count_daily(|| streams().then(|| request.clone()), drop);
     let renew = renew_holding_lease(&request.settings.id, || request.target.clone());
+    // Flags do not change, so waiting would not help.
+    let refused_flag = || shared_report.read().stopped.clone().filter(|stop| matches!(stop, Stop::Agent(_)));
     let ended = tokio::select! {
         ended = run(request.clone(), shared_report.clone(), termination_signal()?) => ended,
         stop = wait_until_stopped_for(patience, || shared_report.read().stopped.clone()) => Ok(Ended::Stopped(stop)),
+        stop = wait_until_stopped_for(Some(Duration::ZERO), refused_flag) => Ok(Ended::Stopped(stop)),
         stop = wait_until_stuck(&shared_report, patience.unwrap_or(STUCK_TIMEOUT)), if is_single_run => Ok(Ended::Stopped(stop)),
         never = Box::pin(count), if !is_single_run => match never {},
         never = Box::pin(renew), if !is_single_run => match never {},
@@ -174,10 +183,18 @@ async fn run_engine(
 
 /// Reports what each pattern matches, at the end of a run. A dry run prints its results, and any other run logs them.
 async fn report_ignored(request: &RunRequest) {
-    let lines = match ignored::count_matching_keys(request).await {
+    let RunRequest { source, settings, .. } = request;
+    let mut lines = match count_matching_keys(source, &settings.config).await {
         Ok(counts) => ignored::describe_counts(&counts),
         Err(why) => vec![format!("ignored keys were not counted: {why}")],
     };
+    // Any other run has logged these before its first write.
+    if settings.mode == Mode::DryRun {
+        let warnings = partial_matches(source, &settings.config, &settings.config.ignore).await;
+        lines.extend(
+            warnings.unwrap_or_else(|why| vec![format!("the ignore patterns were not checked: {why}")]),
+        );
+    }
     for line in lines {
         if request.settings.mode == Mode::DryRun {
             terminal::print_error(&line);

@@ -46,6 +46,7 @@ pub fn run_request(config: &AgentConfig, resync: bool) -> Result<RunRequest, Pro
         source: access(source),
         target: access(target),
         pace: Pace { keys: config.limits.keys_per_second, bytes: config.limits.bytes_per_second },
+        refuses_new_globs: !config.is_in_kubernetes(),
     })
 }
 
@@ -80,6 +81,7 @@ pub fn writers(config: &AgentConfig, site: &str) -> Result<Option<Writers>, Prob
     let missing = || refused(format!("fence.root has no entry for the site {site}; add one for each site"));
     let root = root.get(site).ok_or_else(missing)?;
     check_file_pairs(&format!("fence.root.{site}"), root).map_err(|problem| refused(problem.message))?;
+    check_schemes(source, root).map_err(|problem| refused(problem.message))?;
     let settings = run_request(&config, false)?.settings;
     let keyspace =
         settings.config.keyspace().map_err(|error| new_problem(problem_reason(&error), error.to_string()))?;
@@ -147,6 +149,7 @@ pub(super) fn check_pair(config: &AgentConfig) -> Result<(), Problem> {
 /// Refuses incomplete credentials, with which the agent would connect as another user than its file says, or not at all.
 fn check_credentials(config: &AgentConfig, site: &Site) -> Result<(), Problem> {
     check_file_pairs(&format!("the site {}", site.name), &site.credentials)?;
+    check_schemes(site, &site.credentials)?;
     let encrypted = site.endpoints.iter().find(|endpoint| is_encrypted(endpoint) == Some(true));
     let (Some(endpoint), None) = (encrypted, &site.credentials.authority_file) else { return Ok(()) };
     let field = if config.is_in_kubernetes() { "tlsSecretRef" } else { "authorityFile" };
@@ -155,14 +158,27 @@ fn check_credentials(config: &AgentConfig, site: &Site) -> Result<(), Problem> {
     Err(new_problem(ProblemReason::CertificateRefused, message))
 }
 
-/// Endpoints that are dialled without TLS although their site has certificates. They are not refused, because 0.1.0 accepts
-/// such a file (format 1), and an upgrade must not stop a mirror.
+fn has_certificates(credentials: &CredentialFiles) -> bool {
+    credentials.authority_file.is_some() || credentials.certificate_file.is_some()
+}
+
+/// Refuses certificates for an endpoint without a scheme. It would be dialled without TLS, and get passwords in clear text.
+fn check_schemes(site: &Site, credentials: &CredentialFiles) -> Result<(), Problem> {
+    let unknown = site.endpoints.iter().find(|endpoint| is_encrypted(endpoint).is_none());
+    let Some(endpoint) = unknown.filter(|_| has_certificates(credentials)) else { return Ok(()) };
+    let message = format!(
+        "the site {} has certificates, but its endpoint {endpoint} would not be encrypted; begin it with https://, or remove \
+         the certificates",
+        site.name
+    );
+    Err(new_problem(ProblemReason::CertificateRefused, message))
+}
+
+/// Endpoints with `http://` whose site has certificates, which are not used for them.
 pub(super) fn unencrypted_endpoints(config: &AgentConfig) -> Vec<&str> {
-    let sites = config.sites.iter().filter(|site| {
-        site.credentials.authority_file.is_some() || site.credentials.certificate_file.is_some()
-    });
+    let sites = config.sites.iter().filter(|site| has_certificates(&site.credentials));
     let endpoints = sites.flat_map(|site| &site.endpoints).map(String::as_str);
-    endpoints.filter(|endpoint| is_encrypted(endpoint) != Some(true)).collect()
+    endpoints.filter(|endpoint| is_encrypted(endpoint) == Some(false)).collect()
 }
 
 /// Checks that no half of a pair of files is missing.
@@ -333,9 +349,20 @@ mod tests {
     fn endpoints_that_use_no_certificate_are_named_and_still_work() {
         let mut config = config(r#", "active": "a""#);
         config.sites[0].credentials.authority_file = Some("ca".to_owned());
-        config.sites[0].endpoints.extend(["a:2", "https://a:3"].map(str::to_owned));
-        assert_eq!(unencrypted_endpoints(&config), ["http://a:1", "a:2"]);
+        config.sites[0].endpoints.push("https://a:3".to_owned());
+        assert_eq!(unencrypted_endpoints(&config), ["http://a:1"]);
         assert!(run_request(&config, false).is_ok());
+    }
+
+    #[test]
+    fn an_endpoint_without_a_scheme_is_refused_beside_certificates() {
+        let root = r#", "active": "a", "fence": {"Roles": {"root": {"a": {"certificateFile": "c", "keyFile": "k"}}}}"#;
+        let mut config = config(root);
+        config.sites[0].endpoints.push("a:2".to_owned());
+        assert!(run_request(&config, false).is_ok());
+        assert!(writers(&config, "a").unwrap_err().message.contains("endpoint a:2 would not be encrypted"));
+        config.sites[0].credentials.authority_file = Some("ca".to_owned());
+        assert_eq!(run_request(&config, false).unwrap_err().reason, ProblemReason::CertificateRefused);
     }
 
     #[test]

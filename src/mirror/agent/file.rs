@@ -49,7 +49,7 @@ pub fn read(file: &Path) -> Result<AgentConfig, InvalidFile> {
 /// The file's own spelling is tried first, so that it keeps its meaning in all forms of YAML, such as tags. Errors come
 /// from the second attempt, which knows all fields.
 fn parse(text: &str) -> Result<AgentConfig, String> {
-    serde_saphyr::from_str(text).or_else(|_| {
+    serde_saphyr::from_str(text).map(with_default_verify).or_else(|_| {
         // A quoted line could show a password or key, also in the log and at /status.
         let fields = serde_saphyr::from_str::<FileFields>(text);
         fields.map_err(|error| error.without_snippet().to_string())?.try_into()
@@ -102,6 +102,8 @@ struct FileFields {
     #[serde(default)]
     revisions: Revisions,
     #[serde(default)]
+    prefixes: Vec<String>,
+    #[serde(default)]
     mappings: Vec<MappingEntry>,
     #[serde(default)]
     ignore: Vec<String>,
@@ -151,7 +153,17 @@ impl TryFrom<FileFields> for AgentConfig {
 
     fn try_from(file: FileFields) -> Result<Self, String> {
         let overwrites = file.initial_sync.map(|sync| sync == InitialSync::Overwrite);
-        Ok(Self {
+        if !file.prefixes.is_empty() && !file.mappings.is_empty() {
+            return Err("prefixes and mappings both select the keys; use only mappings, with the same prefix for both sites \
+                        where the names stay"
+                .to_owned());
+        }
+        let at_both_sites =
+            |prefix: &String| file.sites.iter().map(|site| (site.0.name.clone(), prefix.clone())).collect();
+        let mappings = file.mappings.into_iter().map(|mapping| mapping.0);
+        let mappings = mappings.chain(file.prefixes.iter().map(at_both_sites)).collect();
+        let is_on_request = file.verify.as_ref().is_some_and(|verify| verify.0.is_none());
+        let config = Self {
             fingerprint: file.fingerprint,
             namespace: file.namespace,
             name: file.name,
@@ -163,7 +175,7 @@ impl TryFrom<FileFields> for AgentConfig {
             revisions: file.revisions,
             last_active: file.last_active,
             agreed_term: file.agreed_term,
-            mappings: file.mappings.into_iter().map(|mapping| mapping.0).collect(),
+            mappings,
             ignore: file.ignore,
             ignore_site: file.ignore_site,
             state: file.state,
@@ -176,8 +188,15 @@ impl TryFrom<FileFields> for AgentConfig {
             fence: file.fence.map(|fence| fence.0),
             requests: file.requests,
             done: file.done,
-        })
+        };
+        Ok(if is_on_request { config } else { with_default_verify(config) })
     }
+}
+
+/// On a host, a file without `verify` compares daily, like an EtcdMirror. The operator leaves the field out for `OnRequest`.
+fn with_default_verify(config: AgentConfig) -> AgentConfig {
+    let daily = (!config.is_in_kubernetes()).then_some(Verify { every_seconds: DEFAULT_INTERVAL });
+    AgentConfig { verify: config.verify.or(daily), ..config }
 }
 
 /// The value of a setting that has two spellings.
@@ -475,16 +494,16 @@ mod tests {
             ("agent: {site: b}", "site: b"),
             ("state: Stopped", "state: Paused"),
             ("mappings: [{prefixes: {a: /x/, b: ''}}]", "mappings: [{a: /x/, b: ''}]"),
+            ("prefixes: [/x/, /y/]", "mappings: [{a: /x/, b: /x/}, {a: /y/, b: /y/}]"),
             ("verify: {interval: 1h30m}", "verify: {everySeconds: 5400}"),
             ("verify: {mode: Scheduled}", "verify: {everySeconds: 86400}"),
-            ("verify: {mode: OnRequest, interval: 24h}", ""),
             ("fence: {mode: Manual}", "fence: Manual"),
             ("fence: {mode: Roles, roles: [w], root: [{site: a, credentials: {userFile: u}}]}", roles),
             ("fence: {roles: [w], root: {a: {userFile: u}}}", roles),
             ("fence: {Stopped: {term: 3}}\nleases: Skip", "fence: {Stopped: {term: 3}}\nleases: Skip"),
         ] {
-            let expected: AgentConfig =
-                serde_saphyr::from_str(&format!("id: default\n{SITES}{own}")).unwrap();
+            let expected = serde_saphyr::from_str(&format!("id: default\n{SITES}{own}"));
+            let expected = with_default_verify(expected.unwrap());
             // Without `id`, only the second attempt reads them.
             for text in [of_resource, own] {
                 assert_eq!(parse(&format!("{SITES}{text}")).as_ref(), Ok(&expected), "{text}");
@@ -519,5 +538,30 @@ mod tests {
         }
         let both = parse(&format!("{SITES}overwrite: false\ninitialSync: Overwrite")).unwrap_err();
         assert!(both.contains("overwrite and initialSync"), "{both}");
+    }
+
+    #[test]
+    fn prefixes_exclude_mappings_and_may_not_overlap() {
+        let both = parse(&format!("{SITES}prefixes: [/x/]\nmappings: [{{a: /y/, b: /z/}}]")).unwrap_err();
+        assert!(both.contains("prefixes and mappings"), "{both}");
+        let nested = parse(&format!("{SITES}prefixes: [/x/, /x/y/]")).unwrap();
+        assert!(run_request(&nested, false).unwrap_err().message.contains("overlap"));
+    }
+
+    #[test]
+    fn a_host_compares_daily_unless_its_file_or_the_operator_turns_that_off() {
+        for (text, seconds) in [
+            ("", Some(86_400)),
+            ("verify: {everySeconds: 60}", Some(60)),
+            ("verify: {mode: OnRequest, interval: 24h}", None),
+            ("name: dc", None),
+            ("name: dc\nverify: {everySeconds: 60}", Some(60)),
+        ] {
+            // With `id`, the first attempt reads the file if it can.
+            for id in ["", "id: default\n"] {
+                let verify = parse(&format!("{id}{SITES}{text}")).unwrap().verify;
+                assert_eq!(verify.map(|verify| verify.every_seconds), seconds, "{id}{text}");
+            }
+        }
     }
 }

@@ -11,10 +11,10 @@ use super::engine_settings::{run_request, site_access};
 use super::run::Agent;
 use super::status::AgentPhase;
 use crate::client::connect::{describe_error, reach};
-use crate::client::target::{count_keys, with_deadline};
-use crate::client::wire::{PAGE_BYTES, page_of, range_options};
+use crate::client::target::count_keys;
 use crate::config::MirrorId;
-use crate::keyspace::{Fate, Keyspace, OWN_KEYS, Side, Span, next_key};
+use crate::keyspace::{Fate, Keyspace, OWN_KEYS, Side, Span};
+use crate::patterns::{count_matching_keys, describe_mistake, visit_names};
 use crate::release::renew_holding_lease;
 use crate::run::RunRequest;
 
@@ -24,8 +24,6 @@ const DUE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const PATTERN_COUNT_INTERVAL: Duration = Duration::from_hours(24);
 /// Pause after a count that has failed.
 const RETRY_INTERVAL: Duration = Duration::from_mins(1);
-/// Maximum number of key names in one answer.
-const PAGE_KEYS: usize = 10_000;
 /// The shortest pause between two counts of the mirrored keys.
 const MIN_PAUSE: Duration = Duration::from_secs(5);
 /// etcd counts by walking its index, so the pause between counts grows by a second for each this many keys.
@@ -35,8 +33,7 @@ const NAMES_PAUSE_FACTOR: u32 = 1000;
 
 /// A message for each pattern that probably does not mean what its author thinks.
 pub fn pattern_warnings(patterns: &[String]) -> Vec<String> {
-    let warning =
-        |pattern: &String| Some(format!("the ignore pattern '{pattern}' {}", likely_mistake(pattern)?));
+    let warning = |pattern: &String| Some(describe_mistake(pattern, &likely_mistake(pattern)?));
     patterns.iter().filter_map(warning).collect()
 }
 
@@ -58,7 +55,7 @@ pub async fn count_daily(
     loop {
         tokio::time::sleep(DUE_CHECK_INTERVAL).await;
         let Some(request) = streaming() else { continue };
-        let pause = match count_matching_keys(&request).await {
+        let pause = match count_matching_keys(&request.source, &request.settings.config).await {
             Ok(counts) => {
                 for line in describe_counts(&counts) {
                     tracing::info!("{line}");
@@ -73,44 +70,6 @@ pub async fn count_daily(
         };
         tokio::time::sleep(pause).await;
     }
-}
-
-/// The number of the source's keys that each pattern matches.
-pub async fn count_matching_keys(request: &RunRequest) -> Result<BTreeMap<String, u64>, String> {
-    let config = &request.settings.config;
-    if config.ignore.is_empty() {
-        return Ok(BTreeMap::new());
-    }
-    let keyspace = config.keyspace().map_err(|error| error.to_string())?;
-    let client = reach(&request.source).await.map_err(|error| error.to_string())?;
-    let mut counts = vec![0; config.ignore.len()];
-    let read = visit_names(&client, keyspace.spans(Side::Source), |key| {
-        for index in keyspace.patterns_of(key) {
-            counts.get_mut(index).into_iter().for_each(|count| *count += 1);
-        }
-    });
-    read.await.map_err(|error| describe_error(&request.source, &error))?;
-    Ok(config.ignore.iter().cloned().zip(counts).collect())
-}
-
-/// Calls `visit` with the name of each key in the spans.
-async fn visit_names(client: &Client, spans: Vec<Span>, mut visit: impl FnMut(&[u8])) -> Result<(), Error> {
-    let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
-    for mut span in spans {
-        loop {
-            let options = range_options(&span, PAGE_KEYS).with_keys_only();
-            let page = page_of(with_deadline(kv.get(span.start.clone(), Some(options))).await?);
-            for entry in &page.entries {
-                visit(&entry.key);
-            }
-            if !page.more {
-                break;
-            }
-            let Some(last) = page.entries.last() else { break };
-            span = span.from(Some(&next_key(&last.key)));
-        }
-    }
-    Ok(())
 }
 
 impl Agent {

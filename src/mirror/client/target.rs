@@ -32,6 +32,9 @@ const MIN_BYTES_PER_SECOND: u64 = 16 << 10;
 const MAX_CONCURRENT_GRANTS: usize = 32;
 /// The longest TTL that etcd grants: 285 years.
 pub(crate) const HOLDING_SECONDS: i64 = 9_000_000_000;
+/// Completes etcd's refusal of the mirror's first request, which names no key.
+const OWN_KEYS_DENIED: &str =
+    " for /__quorate/mirror/, where the mirror keeps its checkpoint; grant its user READWRITE on /__quorate/";
 
 pub(crate) struct Target {
     access: Access,
@@ -82,6 +85,7 @@ impl Target {
         let replies = self.replies.clone();
         let if_unanswered = no_answer_event(&command);
         let deadline = deadline_for(&command);
+        let is_of_own_keys = command == Command::ReadOwnKeys;
         let task = tokio::spawn(async move {
             let answer = match context.client().await {
                 Ok(client) => {
@@ -92,7 +96,12 @@ impl Target {
             };
             let event = match answer {
                 Ok(event) => (event, None),
-                Err(problem) => (failure_event(if_unanswered, &problem), Some(problem)),
+                Err(mut problem) => {
+                    if is_of_own_keys && problem.is(EtcdError::PermissionDenied) {
+                        problem.message.push_str(OWN_KEYS_DENIED);
+                    }
+                    (failure_event(if_unanswered, &problem), Some(problem))
+                }
             };
             // Sending fails only when the mirror has ended.
             drop(replies.send(event).await);

@@ -30,7 +30,7 @@ pub struct Desired {
     pub generation: i64,
     /// The outline that is checked for conflicts with other EtcdMirrors.
     pub pair: MirrorOutline,
-    /// The original spec.
+    /// The spec, with its `prefixes` written as `mappings`.
     pub spec: EtcdMirrorSpec,
     /// Both sites, in the order of the spec.
     pub sites: [MirrorSite; 2],
@@ -78,6 +78,14 @@ impl Desired {
             let message = format!("{} is no name in sites. Use one of them.", spec.active);
             return Err(invalid("active", message));
         }
+        if !spec.prefixes.is_empty() && !spec.mappings.is_empty() {
+            return Err(invalid(
+                "prefixes",
+                "mappings selects the keys, too. Use only one of them.".to_owned(),
+            ));
+        }
+        spec.mappings = spec.all_mappings();
+        spec.prefixes.clear();
         let has_run = object.status.as_ref().is_some_and(|status| status.term.is_some());
         if !has_run && let Some(invalid) = invalid_duration(&spec) {
             return Err(invalid);

@@ -20,14 +20,21 @@ use crate::tls::pem;
 
 /// The mirrors that have this EtcdCluster as a site, as a list for users.
 pub fn mirrors_using(mirrors: &[EtcdMirror], namespace: &str, cluster: &str) -> String {
-    let found = mirrors.iter().filter_map(|mirror| {
-        let own_namespace = mirror.namespace()?;
-        let mut clusters = mirror.spec.sites.iter().filter_map(|site| site.cluster_ref.as_ref());
-        clusters
-            .any(|one| one.name == cluster && one.namespace.as_ref().unwrap_or(&own_namespace) == namespace)
-            .then(|| format!("{own_namespace}/{}", mirror.name_any()))
-    });
-    found.collect::<Vec<_>>().join(", ")
+    let found = mirrors.iter().filter(|mirror| site_of_cluster(mirror, namespace, cluster).is_some());
+    let name =
+        |mirror: &EtcdMirror| format!("{}/{}", mirror.namespace().unwrap_or_default(), mirror.name_any());
+    found.map(name).collect::<Vec<_>>().join(", ")
+}
+
+/// The name of the mirror's site that is this EtcdCluster.
+pub fn site_of_cluster<'a>(mirror: &'a EtcdMirror, namespace: &str, cluster: &str) -> Option<&'a str> {
+    let own_namespace = mirror.metadata.namespace.as_deref()?;
+    let is_cluster = |site: &&MirrorSite| {
+        site.cluster_ref.as_ref().is_some_and(|one| {
+            one.name == cluster && one.namespace.as_deref().unwrap_or(own_namespace) == namespace
+        })
+    };
+    mirror.spec.sites.iter().find(is_cluster).map(|site| site.name.as_str())
 }
 
 /// Everything that the planner needs to know.
@@ -273,7 +280,7 @@ impl MirrorOutline {
             id: object.spec.id.clone(),
             active: object.spec.active.clone(),
             agent_site: object.spec.agent.site.clone(),
-            mappings: object.spec.mappings.iter().map(|mapping| mapping.prefixes.clone()).collect(),
+            mappings: object.spec.all_mappings().into_iter().map(|mapping| mapping.prefixes).collect(),
             namespace,
         }
     }

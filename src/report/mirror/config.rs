@@ -73,7 +73,7 @@ pub struct AgentConfig {
     /// What happens after another client writes mirrored keys in the target.
     #[serde(default)]
     pub foreign_writes: ForeignWrites,
-    /// How often source and target are compared; absent: only on request.
+    /// How often source and target are compared; absent: only on request. On a host, the file's reader fills in a day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify: Option<Verify>,
     /// Limits of the write rate.
@@ -355,14 +355,35 @@ impl AgentConfig {
 }
 
 /// Why a pattern probably does not mean what its author thinks. `deploy/chart/templates/pattern-warnings.yaml` finds the
-/// same patterns.
+/// same patterns, except those of [`refused_form`].
 pub fn likely_mistake(pattern: &str) -> Option<String> {
+    refused_form(pattern).or_else(|| syntax_of_other_tools(pattern)).or_else(|| byte_mistake(pattern))
+}
+
+/// Why a pattern is refused unless a mirror already has it: it is a glob or a bare prefix. The CRD refuses the same patterns.
+pub fn refused_form(pattern: &str) -> Option<String> {
     let bare_prefix = || {
         pattern
             .ends_with('/')
             .then(|| format!("must match a whole key: write {pattern}.* for the keys below it"))
     };
-    glob_mistake(pattern).or_else(bare_prefix).or_else(|| byte_mistake(pattern))
+    glob_mistake(pattern).or_else(bare_prefix)
+}
+
+/// A list with commas, the line break of a block in YAML, or a search for the beginning of a key.
+fn syntax_of_other_tools(pattern: &str) -> Option<String> {
+    let is_space = |character: char| character.is_ascii_whitespace();
+    if pattern.contains(",/") || pattern.contains(", /") {
+        Some(
+            "looks like a list, but a comma matches only a comma: write one pattern for each part".to_owned(),
+        )
+    } else if pattern.starts_with(is_space) || pattern.ends_with(is_space) {
+        Some("has white space at an end, which a key must have too: remove it".to_owned())
+    } else if pattern.starts_with('^') && pattern.ends_with(|last: char| last.is_ascii_alphanumeric()) {
+        Some(format!("must match a whole key, also with ^: write {pattern}.* for the keys that begin so"))
+    } else {
+        None
+    }
 }
 
 fn glob_mistake(pattern: &str) -> Option<String> {
@@ -573,6 +594,24 @@ mod tests {
             assert!(likely_mistake(pattern).unwrap().contains(correction), "{pattern}");
         }
         for pattern in ["/locks/.*", "/locks(/.*)?", "/one-key", "/a/[^/]*", r"/a\d*", "/[a*]"] {
+            assert_eq!(likely_mistake(pattern), None, "{pattern}");
+        }
+    }
+
+    #[test]
+    fn the_forms_of_other_tools_are_named_but_not_refused() {
+        for (pattern, named) in [
+            ("/locks/.*,/sessions/.*", "a list"),
+            ("/locks/.*, /sessions/.*", "a list"),
+            ("/locks/.* ", "white space"),
+            ("/locks/.*\n", "white space"),
+            (" /locks/.*", "white space"),
+            ("^/locks", "write ^/locks.*"),
+        ] {
+            assert!(likely_mistake(pattern).unwrap().contains(named), "{pattern:?}");
+            assert_eq!(refused_form(pattern), None, "{pattern:?}");
+        }
+        for pattern in ["/a{1,3}/.*", "/a b/.*", "^/locks/.*", "^/one-key$", "/directory[/]", "/[a]*"] {
             assert_eq!(likely_mistake(pattern), None, "{pattern}");
         }
     }

@@ -36,6 +36,20 @@ pub(super) fn flags(source: &NamedTempFile, target: &NamedTempFile) -> [String; 
     ]
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_target_user_with_only_the_mirrored_prefix_is_told_what_it_lacks() {
+    let mut pair = Pair::of("3.6").await;
+    pair.source.etcd.put("/a/k", "1").await;
+    let mirrored = || vec![Permission::read_write("/a/").with_prefix()];
+    let source_password = user(&mut pair.source.etcd, mirrored()).await;
+    let target_password = user(&mut pair.target.etcd, mirrored()).await;
+    let flags = flags(&source_password, &target_password);
+    let flags: Vec<&str> = flags.iter().map(String::as_str).chain(["--once"]).collect();
+    let denied = ended(&pair.source, &pair.target, &flags).await;
+    assert!(denied.code == Some(18) && denied.said.contains("READWRITE on /__quorate/"), "{denied:?}");
+    assert!(held(&pair.target, "").await.is_empty());
+}
+
 /// Case 22: tokens that expire after two seconds, new users, and a changed password.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_end_and_passwords_change_without_an_end_of_the_mirror() {

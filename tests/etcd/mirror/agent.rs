@@ -29,7 +29,7 @@ const LOOKS: usize = 40;
 
 impl File {
     pub(super) fn fingerprint(&self) -> String {
-        self.config.clone().fingerprinted().fingerprint
+        quorate_mirror::agent::file::read(&self.path()).unwrap().fingerprint
     }
 }
 

@@ -2,18 +2,18 @@
 
 use std::fs;
 
-use quorate_mirror::agent::status::AgentPhase;
+use quorate_mirror::agent::status::{AgentPhase, ProblemReason};
 use quorate_real_etcd::Pair;
 use serde_json::json;
 
-use super::agent::until_it_says;
+use super::agent::{problem, until_it_says};
 use super::{Mirror, ended, held, level};
 use crate::fenced_pair::File;
 
-const PATTERNS: [&str; 3] = ["/secrets/*", "/locks/.*", r"/names/\w+"];
+const PATTERNS: [&str; 3] = ["/secrets/.*,/tmp/.*", "/locks/.*", r"/names/\w+"];
 const MESSAGES: [&str; 5] = [
-    "'/secrets/*' looks like a glob",
-    "'/secrets/*' matches no key",
+    "'/secrets/.*,/tmp/.*' looks like a list",
+    "'/secrets/.*,/tmp/.*' matches no key",
     "'/locks/.*' matches 2 keys",
     "leaves out letters such as ü",
     "+' matches 1 key",
@@ -56,6 +56,81 @@ async fn flags_and_a_file_give_the_same_warnings_and_counts() {
     }
     let refused = ended(&pair.source, &pair.target, &["--ignore", "*.lock"]).await;
     assert!(refused.code == Some(3) && refused.said.contains(r"write .*\.lock"), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_glob_is_refused_before_the_first_write() {
+    let pair = pair().await;
+    let heads = async || (pair.source.etcd.head().await, pair.target.etcd.head().await);
+    let before = heads().await;
+    for flags in [
+        &["--ignore=/secrets/*"][..],
+        &["--ignore=/secrets/", "--once"],
+        &["--ignore=/secrets/*", "--dry-run"],
+    ] {
+        let refused = ended(&pair.source, &pair.target, flags).await;
+        assert!(
+            refused.code == Some(3) && refused.said.contains("PatternInvalid: "),
+            "{flags:?}: {refused:?}"
+        );
+    }
+    let mut file = File::of(&pair);
+    file.change(|config| config.ignore = vec!["/secrets/*".to_owned()]);
+    assert_eq!(Mirror::by_file_with(&file.path(), &["--dry-run"]).ended().await.code, Some(3));
+    let agent = Mirror::by_file(&file.path());
+    until_it_says(&agent, "that it refuses", |status| problem(status) == Some(ProblemReason::PatternInvalid))
+        .await;
+    assert_eq!(heads().await, before);
+
+    file.change(|config| config.ignore = vec!["/secrets/.*".to_owned()]);
+    level(&pair.source, &pair.target).await;
+    assert!(held(&pair.target, "/secrets/").await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stored_glob_keeps_running_and_a_refused_edit_loses_nothing() {
+    let pair = pair().await;
+    let mut file = File::of(&pair);
+    // The agent of an EtcdMirror accepts what the apiserver has stored.
+    file.change(|config| {
+        config.name = "dc".to_owned();
+        config.ignore = vec!["/secrets/*".to_owned()];
+    });
+    let of_operator = Mirror::by_file(&file.path());
+    level(&pair.source, &pair.target).await;
+    of_operator.terminate().await;
+
+    file.change(|config| {
+        config.name.clear();
+        config.ignore.push("/cache/.*".to_owned());
+    });
+    let agent = Mirror::by_file(&file.path());
+    pair.source.etcd.put("/on-a-host", "1").await;
+    level(&pair.source, &pair.target).await;
+    let copied = held(&pair.target, "").await.len();
+
+    file.change(|config| config.ignore.push("/locks/".to_owned()));
+    until_it_says(&agent, "that it refuses", |status| problem(status) == Some(ProblemReason::PatternInvalid))
+        .await;
+    pair.source.etcd.put("/meanwhile", "1").await;
+    file.change(|config| config.ignore.retain(|pattern| pattern != "/locks/"));
+    level(&pair.source, &pair.target).await;
+    assert_eq!(held(&pair.target, "").await.len(), copied + 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pattern_that_matches_only_parts_of_keys_is_named_before_the_first_write() {
+    let pair = pair().await;
+    let flags = ["--ignore=/locks", "--ignore=secrets/.*", "--ignore=/names/Miller", "--ignore=/unused/.*"];
+    for mode in ["--dry-run", "--once"] {
+        let said = ended(&pair.source, &pair.target, &[flags.as_slice(), &[mode]].concat()).await.said;
+        let before_sync = said.split("the initial sync begins").next().unwrap();
+        for (pattern, keys) in [("/locks", 2), ("secrets/.*", 1)] {
+            let warning = format!("'{pattern}' matches no whole key, but a part of {keys},");
+            assert!(before_sync.contains(&warning), "{warning}: {said}");
+        }
+        assert_eq!(said.matches("no whole key").count(), 2, "{said}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -547,7 +547,7 @@ async fn a_stray_endpoint_does_not_speak_for_its_site() {
     let real = file.config.sites.clone();
     file.change(|config| {
         config.sites.iter_mut().for_each(|site| site.endpoints.insert(0, stray.endpoints()));
-        config.ignore = vec!["/locks/.*".to_owned(), "/locks/*".to_owned()];
+        config.ignore = vec!["/locks/.*".to_owned(), "/unused/.*".to_owned()];
     });
     let agent = Mirror::by_file(&file.path());
     let disagree = |said: &AgentStatus| problem(said) == Some(ProblemReason::EndpointsDisagree);
@@ -564,7 +564,7 @@ async fn a_stray_endpoint_does_not_speak_for_its_site() {
     level(&pair.source, &pair.target).await;
     let said = until_it_says(&agent, "what is ignored", |said| !said.ignored.is_empty()).await;
     assert_eq!((said.phase, said.problem, said.plan), (AgentPhase::Streaming, None, None));
-    assert_eq!((said.ignored["/locks/.*"], said.ignored["/locks/*"]), (3, 0));
+    assert_eq!((said.ignored["/locks/.*"], said.ignored["/unused/.*"]), (3, 0));
     assert!(agent.said().contains("belong to different clusters"));
     assert_eq!(held(&stray, "").await.len(), 1, "the stray member was written to");
 }

@@ -72,6 +72,17 @@ impl Machine {
         Ok(())
     }
 
+    /// The ignore patterns that the target's checkpoint lacks, once its keys are read. None if the machine has stopped.
+    pub(crate) fn new_patterns(&self) -> Vec<String> {
+        if self.stage == Stage::Stopped {
+            return Vec::new();
+        }
+        let stored = self.stored.as_ref().and_then(|(stored, _)| self.configs.get(&stored.config).ok());
+        let known: Vec<&Config> = self.owned.whole_configs().chain(stored).collect();
+        let is_new = |pattern: &&String| !known.iter().any(|config| config.ignore.contains(pattern));
+        self.settings.config.ignore.iter().filter(is_new).cloned().collect()
+    }
+
     fn parsed<T>(
         &self,
         name: &str,

@@ -1,0 +1,22 @@
+# expect: looks like a glob or a bare prefix
+# from:
+apiVersion: quorate.dev/v1alpha1
+kind: EtcdMirror
+metadata:
+  name: mirror-pattern-glob-first
+spec:
+  sites:
+    - {name: south, clusterRef: {name: main}}
+    - {name: north, clusterRef: {name: standby}}
+  active: south
+---
+apiVersion: quorate.dev/v1alpha1
+kind: EtcdMirror
+metadata:
+  name: mirror-pattern-glob-first
+spec:
+  sites:
+    - {name: south, clusterRef: {name: main}}
+    - {name: north, clusterRef: {name: standby}}
+  active: south
+  ignore: ["/secrets/*"]
