@@ -10,13 +10,17 @@ use quorate_plan::mirror::observed::mirrors_using;
 use crate::connect::Host;
 use crate::problem::Problem;
 
-/// The names of the EtcdMirrors that have this ID and the cluster as a site, for a message; empty if there is none. All namespaces
-/// are searched if the user may list them, else only the chosen one.
+/// The EtcdMirrors of all namespaces if the user may list them, else those of the chosen one.
+pub(crate) async fn list_mirrors(host: &Host) -> Result<Vec<EtcdMirror>, Problem> {
+    match host.objects_in::<EtcdMirror>(None).labelled("").await {
+        Err(Problem::Forbidden(_)) => host.objects().labelled("").await,
+        all => all,
+    }
+}
+
+/// The names of the EtcdMirrors that have this ID and the cluster as a site, for a message; empty if there is none.
 pub(crate) async fn list_mirrors_with_id(host: &Host, cluster: &str, id: &str) -> Result<String, Problem> {
-    let mut mirrors = match host.objects_in::<EtcdMirror>(None).labelled("").await {
-        Err(Problem::Forbidden(_)) => host.objects().labelled("").await?,
-        all => all?,
-    };
+    let mut mirrors = list_mirrors(host).await?;
     mirrors.retain(|mirror| mirror.spec.id == id);
     Ok(mirrors_using(&mirrors, &host.namespace, cluster))
 }

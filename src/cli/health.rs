@@ -1,10 +1,11 @@
-//! `health`: prints one line for each cluster and returns an exit code, for probes and quick checks. It also works for
-//! an etcd that Quorate does not run.
+//! `health`: prints one line for each cluster and each stalled mirror, and returns an exit code, for probes and quick checks. It
+//! also works for an etcd that Quorate does not run.
 
 use std::collections::BTreeSet;
 
 use kube::ResourceExt as _;
 use quorate_api::quantity::format_bytes;
+use quorate_api::{EtcdCluster, EtcdMirror};
 use quorate_diagnosis::doctor::agreement::{Data, describe_split, voters};
 use quorate_etcd::error::{EtcdError, MemberError};
 use quorate_etcd::hash::Depth;
@@ -18,6 +19,8 @@ use crate::exit::Exit;
 use crate::output::Output;
 use crate::reach::Endpoints;
 use crate::status::fleet::Fleet;
+use crate::status::mirrors::{read_mirrors, site_name, stalled_condition};
+use crate::style::strip_control_characters;
 use crate::{connect, status, terminal};
 
 #[derive(clap::Args, Debug)]
@@ -63,9 +66,31 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             terminal::print(&format!("{namespace}/{name}  {word}  {phrase}\n"))?;
         }
     }
-    arguments.output.json(&json!({"clusters": items}))?;
+    let mirrors = read_mirrors(&host).await?;
+    let mut stalled = Vec::new();
+    for mirror in
+        mirrors.iter().filter(|mirror| is_checked(mirror, arguments.name.is_some(), scope, &clusters))
+    {
+        let Some(condition) = stalled_condition(mirror) else { continue };
+        let (namespace, name) = (mirror.namespace().unwrap_or_default(), mirror.name_any());
+        let (reason, message) = (&condition.reason, &condition.message);
+        if !arguments.output.is_json() {
+            let line = format!("{namespace}/{name}  STALLED  EtcdMirror, {reason}: {message}");
+            terminal::print(&(strip_control_characters(&line) + "\n"))?;
+        }
+        stalled.push(json!({"namespace": namespace, "name": name, "reason": reason, "message": message}));
+    }
+    arguments.output.json(&json!({"clusters": items, "stalledMirrors": stalled}))?;
     count_line.inspect(|line| terminal::print_error(line));
-    Ok(status::worst_exit_code(&clusters))
+    // The sites of a stalled mirror still serve.
+    let of_mirrors = if stalled.is_empty() { Exit::Done } else { Exit::Degraded };
+    Ok(Exit::worst([status::worst_exit_code(&clusters), of_mirrors].into_iter()))
+}
+
+/// Whether a mirror has one of the clusters as a site, or, unless a cluster is named, is in a namespace that is checked.
+fn is_checked(mirror: &EtcdMirror, is_named: bool, scope: Option<&str>, clusters: &[EtcdCluster]) -> bool {
+    let is_in_scope = scope.is_none() || mirror.metadata.namespace.as_deref() == scope;
+    (!is_named && is_in_scope) || clusters.iter().any(|cluster| site_name(mirror, cluster).is_some())
 }
 
 async fn check_endpoints(arguments: &Arguments) -> anyhow::Result<Exit> {
@@ -182,5 +207,22 @@ mod tests {
             (state, message.as_str(), exit),
             ("UNAVAILABLE", "no member can read with quorum", Exit::Unavailable)
         );
+    }
+
+    #[test]
+    fn a_mirror_is_checked_with_its_sites_and_with_its_namespace() {
+        let main = json!({"metadata": {"name": "main", "namespace": "prod"}, "spec": {}});
+        let clusters: [EtcdCluster; 1] = [serde_json::from_value(main).unwrap()];
+        let checked = |namespace: &str, cluster: Value, is_named, scope| {
+            let spec = json!({"sites": [{"name": "south", "clusterRef": cluster}], "active": "south"});
+            let mirror = json!({"metadata": {"name": "dc", "namespace": namespace}, "spec": spec});
+            is_checked(&serde_json::from_value(mirror).unwrap(), is_named, scope, &clusters)
+        };
+        assert!(checked("prod", json!({"name": "main"}), true, Some("prod")));
+        assert!(checked("other", json!({"name": "main", "namespace": "prod"}), true, Some("prod")));
+        assert!(!checked("prod", json!({"name": "second"}), true, Some("prod")));
+        assert!(checked("prod", Value::Null, false, Some("prod")));
+        assert!(!checked("other", json!({"name": "main"}), false, Some("prod")));
+        assert!(checked("other", Value::Null, false, None));
     }
 }

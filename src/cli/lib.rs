@@ -209,12 +209,13 @@ fn build_command() -> clap::Command {
 }
 
 /// The subcommands by subject. clap has one heading for all of them.
-const GROUPS: [(&str, &[&str]); 6] = [
+const GROUPS: [(&str, &[&str]); 7] = [
     ("State and diagnosis", &["status", "health", "doctor", "du", "top", "history", "explain"]),
     ("Keys and users", &["ctl", "users", "diff"]),
     ("Members", &["restart", "replace", "resolve"]),
     ("Backup and recovery", &["backup", "backups", "restore", "restore-keys", "recover"]),
-    ("Other etcd clusters", &["adopt", "mirror"]),
+    ("Mirrors", &["mirror"]),
+    ("Other etcd clusters", &["adopt"]),
     ("Installation", &["crds", "operator", "version", "completion"]),
 ];
 
@@ -306,6 +307,7 @@ mod tests {
             help.contains("\n\nMembers:\n  re") && help.contains(EXIT_CODES.split(',').next().unwrap()),
             "{help}"
         );
+        assert!(help.contains("\n\nMirrors:\n  mirror "), "{help}");
         for name in build_command().get_subcommands().map(clap::Command::get_name) {
             assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "{name}: {help}");
         }

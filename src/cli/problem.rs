@@ -54,6 +54,16 @@ pub(crate) enum Problem {
     Request { request: String, source: Box<kube::Error> },
 }
 
+impl Problem {
+    /// Whether the request may succeed if it is repeated, as after a restart of the API server.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Unreachable { .. } | Self::Refused { .. } | Self::Request { .. } | Self::Timeout { .. }
+        )
+    }
+}
+
 /// A request to the Kubernetes API, in the terms of RBAC.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request<'a> {

@@ -1,11 +1,9 @@
 //! Reads an EtcdMirror, and writes a field or an annotation of it.
 
 use anyhow::Context as _;
-use jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use quorate_api::EtcdMirror;
 use quorate_plan::mirror::writers::COMMAND;
-use quorate_plan::names::VERIFY;
 use serde_json::{Value, json};
 
 use crate::connect::Host;
@@ -81,17 +79,6 @@ pub(super) async fn annotate_for_agent(
     }
     write_change(&host, change, &annotation_patch(name, value)).await?;
     Ok((host, before))
-}
-
-pub(super) async fn request_verification(change: &EditArguments) -> anyhow::Result<Exit> {
-    let (host, _) = annotate_for_agent(change, VERIFY, &Timestamp::now().to_string()).await?;
-    if !change.dry_run {
-        terminal::print(&format!(
-            "The result will be in the line Verified of: kubectl quorate mirror status {} -n {}\n",
-            change.named.name, host.namespace
-        ))?;
-    }
-    Ok(Exit::Done)
 }
 
 /// Patches the EtcdMirror, prints the outcome, and returns the changed object.

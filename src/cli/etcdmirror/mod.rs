@@ -12,14 +12,16 @@ mod resync;
 mod samples;
 mod status;
 mod switch;
+mod verify;
 
 use serde_json::json;
 
-use self::edit::{EditArguments, patch_mirror, request_verification};
+use self::edit::{EditArguments, patch_mirror};
 use self::raise::RaiseArguments;
 use self::resync::{ResyncArguments, request_resync};
 use self::status::{StatusArguments, show_mirror};
 use self::switch::{SwitchArguments, switch_over};
+use self::verify::{VerifyArguments, request_verification};
 use crate::exit::Exit;
 
 /// Commands for an EtcdMirror.
@@ -32,7 +34,7 @@ pub(crate) enum Verb {
     /// Continue a paused or stopped mirror.
     Resume(EditArguments),
     /// Compare both sides now.
-    Verify(EditArguments),
+    Verify(VerifyArguments),
     /// Scan both sides and write the differences; or approve the changes that `status` shows.
     Resync(ResyncArguments),
     /// Make the other site the active one.
@@ -47,7 +49,7 @@ pub(crate) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
         Verb::Status(status) => show_mirror(&status).await,
         Verb::Pause(change) => patch_mirror(&change, &json!({"spec": {"state": "Paused"}})).await,
         Verb::Resume(change) => patch_mirror(&change, &json!({"spec": {"state": "Running"}})).await,
-        Verb::Verify(change) => request_verification(&change).await,
+        Verb::Verify(verify) => request_verification(&verify).await,
         Verb::Resync(resync) => request_resync(resync).await,
         Verb::Switch(switch) => switch_over(&switch).await,
         Verb::RaiseRevision(raise) => Box::pin(raise::execute(&raise)).await,

@@ -1,12 +1,16 @@
 //! `mirror status`: the state of a mirror as text, and as an exit code.
 
 use std::fmt::Write as _;
+use std::pin::pin;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use quorate_api::EtcdMirror;
 use quorate_api::condition::{READY, SWITCHOVER_READY};
-use quorate_api::mirror::{EtcdMirrorStatus, MirrorState, PatternStatus, SiteStatus, SwitchStatus};
+use quorate_api::mirror::{
+    EtcdMirrorStatus, MirrorState, PatternStatus, SiteStatus, SwitchStatus, VerificationStatus,
+};
 use quorate_api::reason::Reason;
 use quorate_etcd::address::Address;
 use quorate_plan::mirror::host;
@@ -17,11 +21,16 @@ use serde_json::{Value, json};
 
 use super::edit::read_mirror;
 use super::plan::{approval_request, describe_approval, describe_leftovers, format_changes, format_keys};
+use crate::connect::Host;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
+use crate::status::redraw_screen;
 use crate::style::whole_seconds;
 use crate::{connect, object_name, terminal};
+
+/// Time between two readings of a mirror's state. An agent on a host offers no watch.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Arguments of `status`.
 #[derive(clap::Args, Debug)]
@@ -32,6 +41,9 @@ pub(crate) struct StatusArguments {
     /// Instead of an EtcdMirror, ask an agent that runs with --config: the URL of its --listen address, such as http://127.0.0.1:8080.
     #[arg(long, value_name = "URL", conflicts_with = "name", value_parser = agent_address)]
     agent: Option<String>,
+    /// Show the state again whenever it has changed, until Ctrl-C; with -o json, as one object each time.
+    #[arg(short, long)]
+    watch: bool,
     #[command(flatten)]
     connection: connect::Options,
     #[command(flatten)]
@@ -49,31 +61,107 @@ fn agent_address(url: &str) -> Result<String, &'static str> {
     }
 }
 
-pub(super) async fn show_mirror(arguments: &StatusArguments) -> anyhow::Result<Exit> {
-    let StatusArguments { name, agent, connection, output } = arguments;
-    let (raw_json, text, exit) = if let Some(address) = agent {
-        let (raw_json, status) = ask_agent(address).await?;
-        (raw_json, format_facts(address, &status, None), exit_code(&status))
-    } else if let Some(name) = name {
-        let object = read_mirror(&connection.open().await?, name).await?;
-        (json!(object), format_details(&object), exit_code(&object.status.unwrap_or_default()))
-    } else {
-        let host = connection.open().await?;
-        let all = host.objects::<EtcdMirror>().labelled("").await?;
-        if all.is_empty() {
+/// Where the state is read.
+enum Source<'a> {
+    /// The address of an agent on a host.
+    Agent(&'a str),
+    /// One EtcdMirror, or all in the namespace.
+    Kubernetes(&'a Host, Option<&'a str>),
+}
+
+/// The state at one point in time.
+struct Reading {
+    raw_json: Value,
+    /// Empty if there is no mirror.
+    text: String,
+    exit: Exit,
+}
+
+impl Source<'_> {
+    async fn read(&self) -> Result<Reading, Problem> {
+        let exit_of = |object: &EtcdMirror| exit_code(&object.status.clone().unwrap_or_default());
+        Ok(match *self {
+            Self::Agent(address) => {
+                let (raw_json, status) = ask_agent(address).await?;
+                Reading { raw_json, text: format_facts(address, &status, None), exit: exit_code(&status) }
+            }
+            Self::Kubernetes(host, Some(name)) => {
+                let object = read_mirror(host, name).await?;
+                Reading { raw_json: json!(object), text: format_details(&object), exit: exit_of(&object) }
+            }
+            Self::Kubernetes(host, None) => {
+                let all = host.objects::<EtcdMirror>().labelled("").await?;
+                Reading {
+                    raw_json: json!({"apiVersion": "v1", "kind": "List", "metadata": {}, "items": all}),
+                    text: all.iter().map(format_details).collect::<Vec<_>>().join("\n"),
+                    exit: Exit::worst(all.iter().map(exit_of)),
+                }
+            }
+        })
+    }
+
+    fn print(&self, reading: &Reading, arguments: &StatusArguments) -> anyhow::Result<()> {
+        let text = terminal::wrap_to_terminal(&reading.text);
+        if arguments.output.is_json() {
+            arguments.output.json(&reading.raw_json)?;
+        } else if !arguments.watch {
+            terminal::print(&text)?;
+        } else if terminal::is_terminal() {
+            redraw_screen(&text)?;
+        } else {
+            terminal::print(&format!("{:.0}\n{text}\n", Timestamp::now()))?;
+        }
+        if let Self::Kubernetes(host, _) = self
+            && reading.text.is_empty()
+        {
             terminal::print_error(&format!("There is no EtcdMirror in namespace {}.", host.namespace));
         }
-        let worst =
-            Exit::worst(all.iter().map(|object| exit_code(&object.status.clone().unwrap_or_default())));
-        let list = json!({"apiVersion": "v1", "kind": "List", "metadata": {}, "items": all});
-        (list, all.iter().map(format_details).collect::<Vec<_>>().join("\n"), worst)
-    };
-    if output.is_json() {
-        output.json(&raw_json)?;
-    } else {
-        terminal::print(&terminal::wrap_to_terminal(&text))?;
+        Ok(())
     }
-    Ok(exit)
+
+    /// Prints each state that differs from the last one until Ctrl-C, and returns the last exit code.
+    async fn watch(&self, first: Reading, arguments: &StatusArguments) -> anyhow::Result<Exit> {
+        let mut interrupted = pin!(tokio::signal::ctrl_c());
+        // `None` while the state cannot be read.
+        let mut last = Some(first);
+        loop {
+            let next = async {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                self.read().await
+            };
+            let next = tokio::select! {
+                next = next => next,
+                _ = &mut interrupted => return Ok(last.map_or(Exit::Unavailable, |last| last.exit)),
+            };
+            match next {
+                Ok(next) => {
+                    if last.is_none_or(|last| last.text != next.text) {
+                        self.print(&next, arguments)?;
+                    }
+                    last = Some(next);
+                }
+                Err(problem) if problem.is_transient() || matches!(self, Self::Agent(_)) => {
+                    if last.take().is_some() {
+                        terminal::print_error(&format!("{problem}; retrying."));
+                    }
+                }
+                Err(problem) => return Err(problem.into()),
+            }
+        }
+    }
+}
+
+pub(super) async fn show_mirror(arguments: &StatusArguments) -> anyhow::Result<Exit> {
+    let host;
+    let source = if let Some(address) = &arguments.agent {
+        Source::Agent(address)
+    } else {
+        host = arguments.connection.open().await?;
+        Source::Kubernetes(&host, arguments.name.as_deref())
+    };
+    let first = source.read().await?;
+    source.print(&first, arguments)?;
+    if arguments.watch { source.watch(first, arguments).await } else { Ok(first.exit) }
 }
 
 /// The raw answer of an agent on a host, and the corresponding EtcdMirror status.
@@ -143,19 +231,7 @@ fn format_facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirr
         status.checkpoint.map(|revision| format!("revision {revision} of {}", text(&status.source))),
     );
     line("Synced", status.synced.clone());
-    line(
-        "Verified",
-        status.verification.as_ref().map(|last| match last.missing + last.extra + last.different {
-            0 => format!("equal at {}, {}", whole_seconds(&last.time), counted(last.keys, "key")),
-            _ => format!(
-                "DIFFERENT at {}: {} missing, {} extra, {} different",
-                whole_seconds(&last.time),
-                last.missing,
-                last.extra,
-                last.different
-            ),
-        }),
-    );
+    line("Verified", status.verification.as_ref().map(format_verification));
     line(
         "Resync",
         status.last_resync.as_ref().map(|last| {
@@ -205,6 +281,21 @@ fn format_facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirr
     line("Leftovers", leftovers);
     line("What now", Some(format_advice(status)));
     lines
+}
+
+pub(super) fn are_equal(last: &VerificationStatus) -> bool {
+    [last.missing, last.extra, last.different] == [0; 3]
+}
+
+pub(super) fn format_verification(last: &VerificationStatus) -> String {
+    let time = whole_seconds(&last.time);
+    if are_equal(last) {
+        return format!("equal at {time}, {}", counted(last.keys, "key"));
+    }
+    format!(
+        "DIFFERENT at {time}: {} missing, {} extra, {} different",
+        last.missing, last.extra, last.different
+    )
 }
 
 /// Writes what would control the terminal as in a regular expression, such as `\n` and `\u{1b}`.
@@ -264,7 +355,7 @@ fn format_steps(switch: &SwitchStatus) -> String {
 }
 
 /// The message of the most serious condition.
-fn format_advice(status: &EtcdMirrorStatus) -> String {
+pub(super) fn format_advice(status: &EtcdMirrorStatus) -> String {
     let of = |type_: &str| status.conditions.iter().find(|condition| condition.type_ == type_);
     let bad_if = |type_: &str, bad: &str| of(type_).filter(|condition| condition.status == bad);
     let worst = bad_if("Stalled", "True")

@@ -3,6 +3,7 @@
 pub(super) mod backups;
 pub(super) mod fleet;
 pub(super) mod freshness;
+pub(super) mod mirrors;
 mod render;
 mod show;
 mod summary;
@@ -12,6 +13,7 @@ use self::render::Related;
 pub(crate) use self::show::Arguments;
 use self::show::Output;
 pub(crate) use self::summary::{is_serving, state_and_phrase, why_outdated, worst_exit_code};
+pub(crate) use self::watch::redraw_screen;
 use crate::clusters::empty_list_message;
 use crate::exit::Exit;
 use crate::style::Style;

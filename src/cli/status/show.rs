@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::backups;
 use super::fleet::Fleet;
+use super::mirrors::read_mirrors;
 use super::render::{self, Related};
 use crate::connect::{self, Host};
 use crate::fences::find_orphaned_fences;
@@ -60,6 +61,7 @@ impl Arguments {
         let fences = cluster.status.as_ref().map(|status| status.fenced_by.as_slice()).unwrap_or_default();
         Related {
             backups: backups::read_backups(host, &name, &self.appearance.style()).await,
+            mirrors: read_mirrors(host).await.unwrap_or_default(),
             orphaned_fences: find_orphaned_fences(host, &name, fences).await.unwrap_or_default(),
         }
     }

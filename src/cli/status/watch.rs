@@ -113,28 +113,17 @@ fn fail_unless_transient(
             Problem::Other("the Kubernetes API does not support watching".to_owned())
         }
     };
-    match problem {
-        Problem::Unreachable { .. }
-        | Problem::Refused { .. }
-        | Problem::Request { .. }
-        | Problem::Timeout { .. }
-            if has_shown_output =>
-        {
-            terminal::print_error(&format!("{problem}; retrying."));
-            Ok(())
-        }
-        problem @ (Problem::Unreachable { .. }
-        | Problem::Refused { .. }
-        | Problem::Request { .. }
-        | Problem::Timeout { .. }
-        | Problem::Usage(_)
-        | Problem::Late(_)
-        | Problem::Other(_)
-        | Problem::WithCommand(_)
-        | Problem::Forbidden(_)
-        | Problem::NoCredentials
-        | Problem::NotInstalled) => Err(problem),
+    if !has_shown_output || !problem.is_transient() {
+        return Err(problem);
     }
+    terminal::print_error(&format!("{problem}; retrying."));
+    Ok(())
+}
+
+/// Replaces what the terminal shows.
+pub(crate) fn redraw_screen(text: &str) -> anyhow::Result<()> {
+    let seen = Timestamp::now();
+    terminal::print(&format!("{CLEAR}{text}\nLast change at {seen:.0}. Press Ctrl-C to stop.\n"))
 }
 
 impl WatchedClusters {
@@ -221,7 +210,6 @@ impl WatchedClusters {
             }
             clusters => arguments.table(clusters, &Related::default()),
         };
-        let seen = Timestamp::now();
-        terminal::print(&format!("{CLEAR}{details}\nLast change at {seen:.0}. Press Ctrl-C to stop.\n"))
+        redraw_screen(&details)
     }
 }

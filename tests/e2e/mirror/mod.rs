@@ -1,5 +1,6 @@
 //! EtcdMirrors: two EtcdClusters and an agent between them.
 
+mod daily;
 mod leases;
 mod many;
 mod restores;
@@ -176,6 +177,7 @@ async fn a_cluster_is_mirrored_although_the_agent_is_killed_again_and_again() {
         measured(&format!(
             "a mirror whose agent was killed {killed} times: 400 keys alike, none of 10 ignored ones copied"
         ));
+        daily::appears_in_the_daily_commands(story).await;
         told_and_stopped(story).await;
     })
     .await;

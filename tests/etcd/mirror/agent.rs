@@ -17,6 +17,7 @@ use quorate_real_etcd::etcd::Settings;
 use quorate_real_etcd::programs::until;
 use quorate_real_etcd::{Pair, Side};
 use quorate_support::size::minors;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Mirror, alike, held, level};
 use crate::fenced_pair::File;
@@ -206,6 +207,24 @@ async fn a_target_that_takes_no_writes_is_told_until_it_does() {
     pair.target.client().await.role_grant_permission("mirror", all).await.unwrap();
     level(&pair.source, &pair.target).await;
     until_it_says(&agent, "that it follows again", follows).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mirror_status_watches_an_agent_until_it_is_interrupted() {
+    let pair = Pair::of("3.6").await;
+    let mut file = File::of(&pair);
+    let agent = Mirror::by_file(&file.path());
+    until_it_says(&agent, "that it follows", |status| status.phase == AgentPhase::Streaming).await;
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    command.args(["mirror", "status", "--watch", "--agent", &format!("http://{}", agent.listen)]);
+    let mut watch = Mirror::spawn(command, agent.listen);
+    watch.says("Streaming").await;
+    file.change(|config| config.state = RunState::Paused);
+    watch.says("PausedByUser").await;
+    agent.kill();
+    watch.says("retrying").await;
+    kill_process(Pid::from_child(&watch.child), Signal::INT).unwrap();
+    assert_eq!(watch.ended().await.code, Some(2));
 }
 
 /// Case 29: changes that only the lost site has must not be overwritten.

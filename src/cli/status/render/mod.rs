@@ -13,7 +13,7 @@ use quorate_api::handover::Goal;
 use quorate_api::quantity::format_bytes;
 use quorate_api::reason::Reason;
 use quorate_api::repair::RepairsStatus;
-use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
+use quorate_api::{EtcdCluster, EtcdClusterStatus, EtcdMirror, condition};
 use quorate_etcd::version::Version;
 use quorate_plan::backup::observed::is_of;
 use quorate_plan::versions::defects::KnownDefects;
@@ -21,6 +21,7 @@ use quorate_report::grouped;
 use textwrap::core::display_width;
 
 use super::backups::Backups;
+use super::mirrors::{describe_problem, describe_role};
 use super::summary::{
     HEALTHY, OUTDATED, State, Summary, Voters, all_members, find_condition, is_voter, summarize,
 };
@@ -33,6 +34,8 @@ const LABEL_WIDTH: usize = 10;
 #[derive(Default)]
 pub(super) struct Related {
     pub(super) backups: Option<Backups>,
+    /// The mirrors of this and other clusters.
+    pub(super) mirrors: Vec<EtcdMirror>,
     /// IDs of the mirrors that have fenced the cluster, and of which no EtcdMirror is found.
     pub(super) orphaned_fences: Vec<String>,
 }
@@ -46,6 +49,8 @@ pub(super) fn render_details(cluster: &EtcdCluster, related: &Related, style: &S
     let unknown = EtcdClusterStatus::default();
     let status = cluster.status.as_ref().unwrap_or(&unknown);
     let defects = KnownDefects::of(&cluster.spec, status);
+    let roles: Vec<String> =
+        related.mirrors.iter().filter_map(|mirror| describe_role(mirror, cluster)).collect();
     let lines = [
         ("Quorum", quorum_line(status, style)),
         ("Leader", leader_line(status, backups)),
@@ -53,6 +58,7 @@ pub(super) fn render_details(cluster: &EtcdCluster, related: &Related, style: &S
         ("Backup", backups.map(|backups| backups.line.clone())),
         ("Started", status.restored_from.as_ref().map(|from| strip_control_characters(&from.to_string()))),
         ("Alarms", alarms_line(status, style)),
+        ("Mirror", (!roles.is_empty()).then(|| roles.join("; "))),
         ("Fence", fence_line(status)),
         ("Repair", last_repair(status, style)),
         ("Spec", spec_line(cluster, status)),
@@ -73,8 +79,12 @@ pub(super) fn render_details(cluster: &EtcdCluster, related: &Related, style: &S
     let fence_problem = related.orphaned_fences.first().map(|id| orphaned_fence_advice(cluster, id));
     let backup_problem = backups.and_then(|backups| backups.problem.clone());
     let is_normal = abnormal_conditions(status).is_empty();
-    let problems =
-        if is_normal { backup_problem.into_iter().chain(fence_problem).collect() } else { Vec::new() };
+    let mirror_problems = related.mirrors.iter().filter_map(|mirror| describe_problem(mirror, cluster));
+    let problems = if is_normal {
+        mirror_problems.chain(backup_problem).chain(fence_problem).collect()
+    } else {
+        Vec::new()
+    };
     let mut problems = problems.into_iter();
     text.push_str(&match problems.next() {
         Some(problem) => labelled_line("What now", &style.wrap(&problem, LABEL_WIDTH)),

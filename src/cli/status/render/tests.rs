@@ -534,3 +534,30 @@ fn a_fence_is_shown_and_only_one_without_a_mirror_is_to_be_lifted() {
     let related = Related { orphaned_fences: vec!["dc".to_owned()], ..Related::default() };
     assert!(render_details(&cluster, &related, &samples::style()).ends_with("--id=dc\n"));
 }
+
+#[test]
+fn a_site_says_whether_it_leads_or_follows_and_why_its_mirror_is_stalled() {
+    use serde_json::{Value, json};
+    let shown = |namespace: &str, cluster: Value, status: Value| {
+        let sites = json!([{"name": "south", "clusterRef": cluster}, {"name": "north"}]);
+        let metadata = json!({"name": "dc", "namespace": namespace});
+        let mirror =
+            json!({"metadata": metadata, "spec": {"sites": sites, "active": "north"}, "status": status});
+        let related =
+            Related { mirrors: vec![serde_json::from_value(mirror).unwrap()], ..Related::default() };
+        render_details(&samples::healthy(), &related, &samples::style())
+    };
+    let main = || json!({"name": "main"});
+    let switching = shown("default", main(), json!({"source": "south", "phase": "Switching"}));
+    assert!(switching.contains("Mirror    south leads north (EtcdMirror dc, Switching)\n"), "{switching}");
+    assert!(switching.ends_with("Nothing to do.\n"), "{switching}");
+    let new = shown("other", json!({"name": "main", "namespace": "default"}), Value::Null);
+    assert!(new.contains("Mirror    south follows north (EtcdMirror other/dc, Pending)\n"), "{new}");
+
+    let stalled = json!({"conditions": [{"type": "Stalled", "status": "True", "reason": "TargetDiffers",
+        "message": "Approve the plan.", "lastTransitionTime": "2026-01-02T03:04:05Z"}]});
+    let own = shown("default", main(), stalled.clone());
+    assert!(own.ends_with("What now  EtcdMirror dc: Approve the plan.\n"), "{own}");
+    let of_a_namesake = shown("other", main(), stalled);
+    assert!(!of_a_namesake.contains("Mirror"), "{of_a_namesake}");
+}
