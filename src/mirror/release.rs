@@ -13,9 +13,12 @@ use crate::client::target::{read_own, with_deadline};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::OwnKeys;
 use crate::engine::transaction::OwnKey;
+use crate::engine::transaction::TtlClass;
 use crate::keyspace::{OWN_KEYS, Side};
 use crate::store::checkpoint::{Checkpoint, Claim, Owner, Position, Role, Scan, claims_text, parse_claims};
+use crate::switchover::leases::listing::list_holding_ids;
 use crate::switchover::leases::listing::{AttachedKeys, LeaseInfo, read_lease_details};
+use crate::switchover::promote::Expiry;
 use crate::switchover::promote::expire_held_keys;
 use crate::text::shown;
 

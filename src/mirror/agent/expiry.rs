@@ -16,6 +16,7 @@ use super::status::Problem;
 use crate::config::LeasePolicy;
 use crate::store::checkpoint::FIRST_TERM;
 use crate::switchover::leases::sessions;
+use crate::switchover::promote::Expiry;
 use crate::switchover::site::BothSides;
 use crate::switchover::steps::SwitchError;
 

@@ -7,6 +7,7 @@ use super::sites::read_records;
 use super::status::{Problem, ProblemReason};
 use crate::config::LeasePolicy;
 use crate::store::checkpoint::Opening;
+use crate::switchover::promote::Expiry;
 use crate::switchover::site::{BothSides, Logins};
 use crate::switchover::steps::{SwitchError, confirm_promotion};
 use crate::switchover::{loss, revisions};

@@ -25,6 +25,7 @@ use super::status::Problem;
 use crate::engine::machine::Mode;
 use crate::run::Ended;
 use crate::stop::Stop;
+use crate::switchover::permissions::Purpose;
 use crate::switchover::permissions::{Removed, Writers};
 use crate::switchover::revisions::MARGIN;
 use crate::switchover::site::BothSides;

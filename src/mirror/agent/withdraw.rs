@@ -4,6 +4,7 @@ use super::config::AgentConfig;
 use super::engine_settings::writers;
 use super::status::{Problem, ProblemReason};
 use crate::switchover::loss;
+use crate::switchover::permissions::Purpose;
 use crate::switchover::permissions::{FenceError, Writers};
 use crate::switchover::site::Logins;
 

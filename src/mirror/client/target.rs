@@ -19,6 +19,7 @@ use super::keys::{Keys, read_keys};
 use super::wire::{PAGE_BYTES, Reply, answer_of, page_of, range_options};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::{Command, Event, OwnKeys, Refusal};
+use crate::engine::transaction::TtlClass;
 use crate::engine::transaction::{Guard, Lease, Node, Transaction};
 use crate::keyspace::{Keyspace, Side, Span};
 
@@ -30,6 +31,10 @@ const PAGE_DEADLINE: Duration = Duration::from_secs(30);
 const MIN_BYTES_PER_SECOND: u64 = 16 << 10;
 /// Maximum number of holding leases that are granted at the same time.
 const MAX_CONCURRENT_GRANTS: usize = 32;
+/// Completes etcd's refusal of the mirror's first request, which names no key.
+const OWN_KEYS_DENIED: &str =
+    " for /__quorate/mirror/, where the mirror keeps its checkpoint; grant its user READWRITE on /__quorate/";
+
 pub(crate) struct Target {
     access: Access,
     id: MirrorId,
@@ -79,6 +84,7 @@ impl Target {
         let replies = self.replies.clone();
         let if_unanswered = no_answer_event(&command);
         let deadline = deadline_for(&command);
+        let is_of_own_keys = command == Command::ReadOwnKeys;
         let task = tokio::spawn(async move {
             let answer = match context.client().await {
                 Ok(client) => {
@@ -89,7 +95,12 @@ impl Target {
             };
             let event = match answer {
                 Ok(event) => (event, None),
-                Err(problem) => (failure_event(if_unanswered, &problem), Some(problem)),
+                Err(mut problem) => {
+                    if is_of_own_keys && problem.is(EtcdError::PermissionDenied) {
+                        problem.message.push_str(OWN_KEYS_DENIED);
+                    }
+                    (failure_event(if_unanswered, &problem), Some(problem))
+                }
             };
             // Sending fails only when the mirror has ended.
             drop(replies.send(event).await);

@@ -9,8 +9,10 @@ use quorate_client::error::EtcdError;
 use quorate_etcd::ClusterId;
 use tokio::time::{Instant, timeout};
 
+use super::leases::listing::LeaseInfo;
 use super::leases::listing::is_unlistable;
 use super::leases::{order, sessions};
+use super::permissions::Purpose;
 use super::permissions::{self, FenceError, Removed, Writers};
 use super::promote::expire_held_keys;
 use super::revisions::raise_by_puts;
@@ -27,6 +29,7 @@ use crate::engine::resync::{Page, PageEntry};
 use crate::engine::transaction::{Transaction, TxnAnswer};
 use crate::keyspace::{Keyspace, Side, Span};
 use crate::store::checkpoint::SourceIdentity;
+use crate::switchover::promote::Expiry;
 
 /// A connection is used again if it has answered within this time. Otherwise all endpoints are asked, because its member may
 /// be gone, and writers may be waiting.

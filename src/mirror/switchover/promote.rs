@@ -15,8 +15,10 @@ use crate::client::wire::{page_of, range_options};
 use crate::config::{LeasePolicy, MirrorId};
 use crate::engine::machine::OwnKeys;
 use crate::engine::resync::PageEntry;
+use crate::engine::transaction::TtlClass;
 use crate::keyspace::{Side, Span, next_key};
 use crate::store::checkpoint::{Checkpoint, Owner, Role, SiteRecord, SiteRole};
+use crate::switchover::leases::listing::list_holding_ids;
 
 /// Keys that get the new lease in one transaction: below etcd's default limit of operations.
 const KEYS_PER_TRANSACTION: usize = 60;

@@ -7,6 +7,8 @@ use std::rc::Rc;
 use futures::future::LocalBoxFuture;
 use futures::stream::LocalBoxStream;
 
+use super::leases::listing::LeaseInfo;
+use super::permissions::Purpose;
 use super::permissions::{FenceError, Removed, Writers};
 pub use crate::client::error::RequestError;
 pub use crate::client::keys::Keys;
@@ -18,6 +20,7 @@ use crate::engine::resync::{Page, PageEntry};
 use crate::engine::transaction::{Guard, Lease, Node, OwnKey, Transaction, TxnAnswer};
 use crate::keyspace::{InvalidKeyspace, Keyspace, Span};
 use crate::store::checkpoint::SourceIdentity;
+use crate::switchover::promote::Expiry;
 
 /// The result of a request. It is boxed, so that the steps are compiled once.
 pub type Reply<'a, T, E = RequestError> = LocalBoxFuture<'a, Result<T, E>>;

@@ -60,6 +60,7 @@ use crate::store::checkpoint::{
 };
 use crate::store::configs::StoredConfig;
 use crate::store::ledger::{Approval, Covers, Ledger};
+use crate::switchover::promote::Expiry;
 use crate::verify::VerifyResult;
 
 /// How long a cancellation may take, with all its attempts.

@@ -43,6 +43,7 @@ use super::batch::Revision;
 use super::resync::{Counts, Owned, Page};
 use super::transaction::{OwnKey, Transaction, TxnAnswer};
 use crate::config::{Config, InitialSyncPolicy, Limits, MirrorId};
+use crate::engine::transaction::TtlClass;
 use crate::keyspace::{Keyspace, Side, Span};
 use crate::stop::Stop;
 use crate::store::checkpoint::{

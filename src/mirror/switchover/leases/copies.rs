@@ -21,6 +21,7 @@ use crate::client::changes::Changes;
 use crate::client::leases::renew_lease;
 use crate::client::target::{HOLDING_SECONDS, with_deadline};
 use crate::config::MirrorId;
+use crate::engine::transaction::TtlClass;
 use crate::keyspace::{Keyspace, Side};
 
 /// How long writers wait for the renewal of the contenders' leases. The renewal matters only if the agent ends right after the

@@ -6,6 +6,7 @@ use quorate_client::error::{EtcdError, classify};
 
 use crate::client::target::with_deadline;
 use crate::config::MirrorId;
+use crate::engine::transaction::TtlClass;
 use crate::keyspace::{Fate, Keyspace, Side};
 
 /// Limit of the requests that run at the same time: 10,000 take about a second at a distance of 30 ms.

@@ -16,6 +16,7 @@ use super::listing::{
 use super::queues::queue_of;
 use crate::client::target::{HOLDING_SECONDS, to_etcd_txn, with_deadline};
 use crate::config::MirrorId;
+use crate::engine::transaction::TtlClass;
 use crate::engine::transaction::{Guard, Lease, Node, Transaction};
 use crate::keyspace::{Keyspace, Side};
 
