@@ -1,5 +1,6 @@
 //! Runs the engine for an agent, together with the comparisons and the other tasks that accompany copying.
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::time::Duration;
 

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use super::config::{AgentConfig, CredentialFiles, Fence, ForeignWrites, GivesUp, Revisions, Site};
+use crate::switchover::fence::closed_spans;
+use super::config::{AgentConfig, CredentialFiles, Fence, ForeignWrites, GivesUp, Site};
 use super::problems::refusal_problem;
 use super::status::{Problem, ProblemReason};
 use crate::client::connect::{Access, UserName};

@@ -1,7 +1,7 @@
 //! Prepares a promoted site for its clients, and lets them in. In `old`, `active` names the other site.
 
-use super::config::{AgentConfig, Revisions};
-use super::engine_settings::writers;
+use crate::switchover::permissions::FenceError;
+use super::config::{AgentConfig, Fence};
 use super::next_action::kept_out;
 use super::sites::read_records;
 use super::status::{Problem, ProblemReason};

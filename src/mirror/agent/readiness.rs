@@ -1,26 +1,28 @@
 //! Keeps a mirror ready for a switch: checks regularly what would refuse one, and pads the follower.
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate_client::error::{EtcdError, classify};
 use tokio::time::Instant;
 
-use super::config::{ActiveSite, AgentConfig, Revisions};
+use super::duty::Records;
+use super::confirmations::{unconfirmed, unconfirmed_problem};
+use super::config::{ActiveSite, AgentConfig};
 use super::engine_settings::{mirror_id, reverse_config, strongest_access, writers};
 use super::problems::refusal_problem;
 use super::run::Agent;
-use super::status::{Problem, ProblemReason, Readiness};
+use super::status::{Problem, ProblemReason, Readiness, Confirmation};
 use crate::client::connect::{reach, read_status};
 use crate::client::quirks::checks_renewals;
 use crate::client::target::with_deadline;
 use crate::config::MirrorId;
 use crate::keyspace::Span;
-use crate::store::checkpoint::FIRST_TERM;
 use crate::switchover::fence::find_without_writer;
 use crate::switchover::leases::listing::{list_ids, read_lease_details};
 use crate::switchover::leases::warnings::{Renewals, warnings_about_leases};
-use crate::switchover::revisions::{LARGEST_GAP, MARGIN, may_compact, too_large};
+use crate::switchover::revisions::{LARGEST_GAP, MARGIN, may_compact, HEADROOM, SLACK, spare_revisions};
 use crate::switchover::site::{BothSides, Logins};
 use crate::text::shown;
 

@@ -5,7 +5,6 @@
 //! records again, and they say what comes next.
 
 use std::cell::Cell;
-use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 use tokio::time::Instant;
@@ -13,7 +12,7 @@ use tokio::time::Instant;
 use super::comparison::{
     Comparison, Equal, LastWrites, last_revision, read_source_changes, within_drain_limit,
 };
-use super::config::{AgentConfig, Fence, Revisions};
+use super::config::{AgentConfig};
 use super::engine_settings::{run_request, writers};
 use super::handover::{self, Handover};
 use super::opening::{admit_writers, complete_promotion};
@@ -27,7 +26,7 @@ use crate::run::Ended;
 use crate::stop::Stop;
 use crate::switchover::permissions::Purpose;
 use crate::switchover::permissions::{Removed, Writers};
-use crate::switchover::revisions::MARGIN;
+use crate::switchover::revisions::{MARGIN, HEADROOM};
 use crate::switchover::site::BothSides;
 use crate::switchover::steps::{self, Attempt, Compared, KEPT_OUT, Promotion};
 use crate::text::shown;

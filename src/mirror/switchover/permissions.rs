@@ -11,7 +11,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use etcd_client::{AuthClient, Client, Compare, CompareOp, Error, RoleRevokePermissionOptions, Txn, TxnOp};
+use quorate_client::auth;
+use etcd_client::{AuthClient, Client, Compare, CompareOp, Error, RoleRevokePermissionOptions, Txn, TxnOp, ResponseHeader};
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::auth::is_on;
 use quorate_client::error::{EtcdError, classify};
@@ -19,11 +20,12 @@ use quorate_client::users::{grant_of, permission_of};
 use quorate_etcd::credential_files;
 use quorate_etcd::users::marked_names;
 
-use super::fence::{Book, FenceRecord, Fenced, Grant, PermissionKind, Range, RevokedPermission};
+use crate::client::keys::read_keys;
+use crate::store::checkpoint::to_json;
+use super::fence::{Book, FenceRecord, Fenced, Grant, PermissionKind, Range, Closure, Setting};
 use crate::client::connect::{Access, UserName, describe_error, reach, read_file, read_line};
 use crate::client::target::with_deadline;
 use crate::config::MirrorId;
-use crate::engine::transaction::OwnKey;
 use crate::keyspace::Span;
 
 /// How long all requests may take together.

@@ -2,7 +2,7 @@
 
 use jiff::SignedDuration;
 use quorate_api::condition::{CERTIFICATES_VALID, SWITCHOVER_READY, Statement};
-use quorate_api::mirror::{EtcdMirrorSpec, EtcdMirrorStatus, Revisions};
+use quorate_api::mirror::{EtcdMirrorSpec, EtcdMirrorStatus};
 use quorate_api::reason::Reason;
 use quorate_report::mirror::LARGEST_GAP;
 use quorate_report::mirror::status::{AgentPhase, AgentStatus, ProblemReason, Readiness};

@@ -2,7 +2,7 @@
 //!
 //! **Invariant:** root's Secret is never taken from another namespace. Consent to a mirror covers the keys, not the users and roles.
 
-use quorate_api::mirror::{FenceMode, MirrorSite, RootAccess};
+use quorate_api::mirror::{MirrorSite, RootAccess};
 use quorate_api::reference::SecretRef;
 
 use super::desired::Desired;

@@ -4,7 +4,7 @@
 //! election. So the leases are only listed, in the transaction that makes the old site a follower. The reverse mirror then moves or
 //! deletes their keys, as it does in any case, and each lease is revoked once it is empty.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, BTreeMap};
 
 use etcd_client::{Client, Error};
 use futures::{StreamExt, TryStreamExt};
@@ -14,11 +14,11 @@ use super::listing::{
     AttachedKeys, LeaseInfo, MAX_CONCURRENT_REQUESTS, describe_all, list_ids, read_lease_details,
 };
 use super::queues::queue_of;
-use crate::client::target::{HOLDING_SECONDS, to_etcd_txn, with_deadline};
+use crate::client::target::{to_etcd_txn, with_deadline};
 use crate::config::MirrorId;
 use crate::engine::transaction::TtlClass;
 use crate::engine::transaction::{Guard, Lease, Node, Transaction};
-use crate::keyspace::{Keyspace, Side};
+use crate::keyspace::{Keyspace, Side, Fate};
 
 /// Name of the key with the list.
 const LIST: &str = "sessions";

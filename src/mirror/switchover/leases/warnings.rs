@@ -7,8 +7,7 @@ use quorate_report::grouped;
 use super::listing::LeaseInfo;
 use super::queues::{MAX_QUEUE_LENGTH, queue_of};
 use crate::config::LeasePolicy;
-use crate::keyspace::{Keyspace, Side};
-use crate::switchover::promote::GRACE_SECONDS;
+use crate::keyspace::{Keyspace, Side, Fate};
 use crate::text::shown;
 
 /// What keeps the old site's clients from renewing their leases.
@@ -109,7 +108,7 @@ mod tests {
 
     fn lease(ttl: i64, keys: &[&str]) -> LeaseInfo {
         let keys = AttachedKeys::Listed(keys.iter().map(|key| key.as_bytes().to_vec()).collect());
-        LeaseInfo { id: 10, granted_ttl: ttl, keys }
+        LeaseInfo { remaining_ttl: 1, id: 10, granted_ttl: ttl, keys }
     }
 
     fn said(policy: LeasePolicy, renewals: Renewals, leases: &[LeaseInfo]) -> String {
