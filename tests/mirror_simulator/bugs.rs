@@ -36,7 +36,9 @@ pub(super) enum Bug {
     NotKept,
     LossUnseen,
     ForgottenEarly,
+    /// Of a key's lease it is compared only whether it has one.
     LeaseOrNone,
+    /// A page of the target is read although another agent is the owner.
     PageOfAnother,
     NotCounted,
     NotSaved,
@@ -46,31 +48,34 @@ pub(super) enum Bug {
 }
 
 /// Each bug with the seed that found it last. That seed is tried first, because a search for all bugs takes minutes.
-pub(super) const ALL: [(Bug, u64, &str); 25] = [
-    (Bug::HeaderIsProgress, 2, "the header of an answer with events is believed as progress"),
+/// The two bugs that few seeds find have written histories instead.
+pub(super) const ALL: [(Bug, u64, &str); 23] = [
+    (Bug::HeaderIsProgress, 0, "the header of an answer with events is believed as progress"),
     (Bug::CheckpointAlone, 0, "the checkpoint is a transaction of its own"),
-    (Bug::WithinARevision, 2, "fragments are taken for whole answers, so a batch ends within a revision"),
+    (Bug::WithinARevision, 0, "fragments are taken for whole answers, so a batch ends within a revision"),
     (Bug::OldPage, 1, "changes that a page holds already are applied after it"),
-    (Bug::NoCompareOnRetry, 83, "a transaction is repeated without its conditions"),
+    (Bug::NoCompareOnRetry, 7, "a transaction is repeated without its conditions"),
     (Bug::IgnoredKeys, 5, "a scan knows no ignore patterns"),
-    (Bug::SilenceIsSuccess, 5, "no answer is taken for a good one"),
-    (Bug::OneLate, 1, "a watch begins one revision too late"),
+    (Bug::SilenceIsSuccess, 42, "no answer is taken for a good one"),
+    (Bug::OneLate, 0, "a watch begins one revision too late"),
     (Bug::AfterTheKnown, 272, "a watch begins after what is known, where an old etcd has forgotten a delete"),
     (Bug::NeverRewound, 1, "a source that was set back is taken for the same"),
     (Bug::AddUnasked, 210, "keys are added whether they are there or not"),
-    (Bug::VacantUnasked, 101, "where there was nothing it is believed that there is still nothing"),
+    (Bug::VacantUnasked, 62, "where there was nothing it is believed that there is still nothing"),
     (Bug::CompactionUnseen, 1, "after a compaction the watch goes on at the oldest revision that is left"),
     (Bug::ForeignUnseen, 14, "others' writes are looked for and not found"),
     (Bug::GrantSkipped, 1, "a lease is believed to be granted, and is not"),
-    (Bug::NotKept, 0, "leases are not kept alive in the target"),
+    (Bug::NotKept, 1, "leases are not kept alive in the target"),
     (Bug::LossUnseen, 1, "a lease that has ended in the target is believed to live"),
     (Bug::ForgottenEarly, 1, "leases are forgotten although the source has them"),
-    (Bug::LeaseOrNone, 1_143, "of a key's lease it is compared only whether it has one"),
-    (Bug::PageOfAnother, 3_561_156_767, "a page of the target is read although another agent is the owner"),
-    (Bug::NotCounted, 0, "a first sync writes before it has compared all keys"),
+    (Bug::NotCounted, 9, "a first sync writes before it has compared all keys"),
     (Bug::NotSaved, 0, "an approved scan does not save the values that it discards"),
-    (Bug::HaltForgotten, 0, "a stop at a rolled-back source ends when the source's counters have caught up"),
-    (Bug::HistoryUnchecked, 0, "a source whose counters are high enough is taken for the same"),
+    (
+        Bug::HaltForgotten,
+        269,
+        "a stop at a rolled-back source ends when the source's counters have caught up",
+    ),
+    (Bug::HistoryUnchecked, 252, "a source whose counters are high enough is taken for the same"),
     (Bug::LedgerForgotten, 0, "a restarted agent takes other clients' keys for its own"),
 ];
 

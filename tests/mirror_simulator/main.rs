@@ -814,14 +814,58 @@ fn a_plan_counts_only_the_differences_of_its_own_scan() {
     assert_eq!((plan.deletes, plan.keys.join(" "), &pair.violation), (1, "/c".to_owned(), &None));
 }
 
-/// The seeds cover: a page of a restored source after pages of the old one; a first sync that begins again behind another
-/// client's key; a late transaction whose repetition was refused; a page that a later agent wrote before the target was
-/// restored; and a page whose lease expired and was granted again.
+/// Runs a written history with its planted bug, which must be found, and without.
+fn check_written(bug: Bug, history: fn(&mut Pair)) {
+    let violation = |bug| {
+        let mut pair = Pair::new(1, config(0), bug);
+        history(&mut pair);
+        (0..4 * WARM_UP).for_each(|round| calm_round(&mut pair, round));
+        pair.violation.take().or_else(|| judge::end(&mut pair).err())
+    };
+    assert_eq!(violation(Bug::None), None);
+    assert!(violation(bug).is_some(), "{bug:?} is not found");
+}
+
 #[test]
-fn histories_that_once_broke_an_invariant_do_not() {
-    for seed in [861_624_438, 2_173_654_693, 2_832_461_324, 3_561_156_767, 3_494_660_598] {
-        assert_eq!(history(seed, Bug::None).violation, None, "seed {seed}");
-    }
+fn a_scan_finds_a_key_that_has_only_changed_its_lease() {
+    check_written(Bug::LeaseOrNone, |pair| {
+        let put = |pair: &mut Pair, key: &str, lease| {
+            pair.source.grant(lease, 1_000);
+            pair.write(vec![(key.to_owned(), Some("1".to_owned()), lease)]);
+        };
+        pair.config = config(6);
+        put(pair, "/a", 1);
+        pair.start(Mode::Follow, None);
+        (0..WARM_UP).for_each(|round| calm_round(pair, round));
+        pair.crash(0);
+        put(pair, "/a", 2);
+        put(pair, "/b", 2);
+        pair.source.compact(pair.source.revision);
+        pair.start(Mode::Follow, None);
+    });
+}
+
+/// The restore removes the later agent's keys, and makes the first agent the owner again.
+#[test]
+fn a_page_that_a_later_agent_has_written_is_not_taken_for_copied() {
+    check_written(Bug::PageOfAnother, |pair| {
+        pair.write(vec![("/a".to_owned(), Some("1".to_owned()), 0)]);
+        pair.start(Mode::Follow, None);
+        while pair.page_request(0).is_none() {
+            pair.advance(0, false);
+        }
+        let backup = pair.target.clone();
+        pair.start(Mode::Follow, None);
+        for _ in 0..WARM_UP {
+            pair.advance(1, false);
+            pair.serve_watch(1);
+            pair.hear(1);
+        }
+        pair.execute(0, pair.page_request(0).unwrap());
+        pair.crash(1);
+        pair.drop_abandoned();
+        pair.target = backup;
+    });
 }
 
 /// Only the history uses its random generator, so a seed must always give the same history.

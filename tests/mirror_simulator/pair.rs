@@ -435,10 +435,7 @@ impl Pair {
             if lost || self.max_timely_bytes.is_some_and(late) {
                 return self.lose(agent, at);
             }
-            let command = self.agents[agent].requests[at].command.clone();
-            let answer = self.carry_out(agent, &command);
-            self.agents[agent].requests[at].answer = Some(answer);
-            return;
+            return self.execute(agent, at);
         }
         let request = self.agents[agent].requests.remove(at);
         if lost {
@@ -446,6 +443,21 @@ impl Pair {
             return self.deliver(agent, self.bug.silence(&request.command, silent(&request.command)));
         }
         self.deliver(agent, request.answer.unwrap());
+    }
+
+    /// The running request for a page of a scan, if the target has not executed it yet.
+    pub(super) fn page_request(&self, agent: usize) -> Option<usize> {
+        let Agent { machine, requests, .. } = &self.agents[agent];
+        machine.page_owner()?;
+        requests
+            .iter()
+            .position(|request| matches!(request, Request { command: Command::ReadTarget(..), answer: None }))
+    }
+
+    /// A server executes a request. Its answer arrives later.
+    pub(super) fn execute(&mut self, agent: usize, at: usize) {
+        let command = self.agents[agent].requests[at].command.clone();
+        self.agents[agent].requests[at].answer = Some(self.carry_out(agent, &command));
     }
 
     /// An agent stops waiting for a request; a transaction may still be executed later.

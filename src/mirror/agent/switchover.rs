@@ -277,7 +277,7 @@ impl<'a> Switchover<'a> {
                 }
                 // The last transaction of the engine may have come after the comparison.
                 Err(_) => {
-                    compared = self.within_fence_deadline(self.comparison.compare_again(last_writes)).await?
+                    compared = self.within_fence_deadline(self.comparison.compare_again(last_writes)).await?;
                 }
             }
             tries += 1;
