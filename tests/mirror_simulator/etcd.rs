@@ -10,7 +10,9 @@ use quorate_etcd::ClusterId;
 use quorate_mirror::config::{MirrorId, claims_key};
 use quorate_mirror::engine::machine::{GapCheck, OwnKeys, Refusal};
 use quorate_mirror::engine::resync::{Page, PageEntry};
-use quorate_mirror::engine::transaction::{Guard, Lease, Node, Outcome, OwnKey, Transaction, TxnAnswer};
+use quorate_mirror::engine::transaction::{
+    Guard, Lease, Node, Outcome, OwnKey, Transaction, TtlClass, TxnAnswer,
+};
 use quorate_mirror::keyspace::{Fate, Keyspace, Span};
 use quorate_mirror::store::checkpoint::SourceIdentity;
 use quorate_report::mirror::leases::HoldingLeases;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_mirror::config::{Config, LeasePolicy, MirrorId};
+use quorate_mirror::engine::transaction::TtlClass;
 
-use quorate_mirror::engine::transaction::Lease;
 use quorate_mirror::keyspace::{Fate, Keyspace, OWN_KEYS};
 use quorate_mirror::store::checkpoint::{Checkpoint, Position};
 use quorate_mirror::store::ledger::Ledger;

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use quorate_mirror::config::{Config, LeasePolicy};
+use quorate_mirror::engine::transaction::TtlClass;
 use quorate_mirror::keyspace::Keyspace;
 use quorate_mirror::switchover::leases::listing::{AttachedKeys, LeaseInfo};
 use quorate_mirror::switchover::leases::queues::{Contender, Contenders, RecordedOrder};

@@ -20,7 +20,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::bugs::Bug;
-use super::etcd::{Change, Etcd};
+use super::etcd::{Change, Etcd, long_ttl};
 use super::{judge, keyspace};
 
 /// Revisions in one answer while a watch catches up; real etcd sends 1,000.

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use crate::switchover::fence::closed_spans;
 use super::config::{AgentConfig, CredentialFiles, Fence, ForeignWrites, GivesUp, Site};
 use super::problems::refusal_problem;
 use super::status::{Problem, ProblemReason};
@@ -13,6 +12,7 @@ use crate::engine::machine::{Mode, RunSettings};
 use crate::engine::pace::Pace;
 use crate::keyspace::{InvalidKeyspace, Mapping, Side};
 use crate::run::RunRequest;
+use crate::switchover::fence::closed_spans;
 use crate::switchover::permissions::Writers;
 
 /// The engine's settings. `resync` is set if the file requests a new scan.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::abort::try_to_cancel;
-use super::config::{AgentConfig};
+use super::config::AgentConfig;
 use super::duty::Records;
 use super::engine_settings::writers;
 use super::next_action::kept_out;

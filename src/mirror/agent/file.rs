@@ -9,7 +9,10 @@ use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{self, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use super::config::{ActiveSite, AgentConfig, CapitalizedLeasePolicy, CredentialFiles, Fence, ForeignWrites, GivesUp, LeasePolicy, RateLimits, Requests, Revisions, RunState, Site, Verify, ClientsRestart};
+use super::config::{
+    ActiveSite, AgentConfig, CapitalizedLeasePolicy, ClientsRestart, CredentialFiles, Fence, ForeignWrites,
+    GivesUp, LeasePolicy, RateLimits, Requests, Revisions, RunState, Site, Verify,
+};
 use super::engine_settings::{check_pair, run_request, unencrypted_endpoints, writers};
 use super::sites::read_records;
 use super::status::Problem;

@@ -1,12 +1,12 @@
 //! Prepares a promoted site for its clients, and lets them in. In `old`, `active` names the other site.
 
-use crate::switchover::permissions::FenceError;
 use super::config::{AgentConfig, Fence};
 use super::next_action::kept_out;
 use super::sites::read_records;
 use super::status::{Problem, ProblemReason};
 use crate::config::LeasePolicy;
 use crate::store::checkpoint::Opening;
+use crate::switchover::permissions::FenceError;
 use crate::switchover::promote::Expiry;
 use crate::switchover::site::{BothSides, Logins};
 use crate::switchover::steps::{SwitchError, confirm_promotion};

@@ -7,13 +7,13 @@ use std::time::Duration;
 use quorate_client::error::{EtcdError, classify};
 use tokio::time::Instant;
 
-use super::duty::Records;
-use super::confirmations::{unconfirmed, unconfirmed_problem};
 use super::config::{ActiveSite, AgentConfig};
+use super::confirmations::{unconfirmed, unconfirmed_problem};
+use super::duty::Records;
 use super::engine_settings::{mirror_id, reverse_config, strongest_access, writers};
 use super::problems::refusal_problem;
 use super::run::Agent;
-use super::status::{Problem, ProblemReason, Readiness, Confirmation};
+use super::status::{Confirmation, Problem, ProblemReason, Readiness};
 use crate::client::connect::{reach, read_status};
 use crate::client::quirks::checks_renewals;
 use crate::client::target::with_deadline;
@@ -22,7 +22,7 @@ use crate::keyspace::Span;
 use crate::switchover::fence::find_without_writer;
 use crate::switchover::leases::listing::{list_ids, read_lease_details};
 use crate::switchover::leases::warnings::{Renewals, warnings_about_leases};
-use crate::switchover::revisions::{LARGEST_GAP, MARGIN, may_compact, HEADROOM, SLACK, spare_revisions};
+use crate::switchover::revisions::{HEADROOM, LARGEST_GAP, MARGIN, SLACK, may_compact, spare_revisions};
 use crate::switchover::site::{BothSides, Logins};
 use crate::text::shown;
 

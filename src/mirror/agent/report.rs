@@ -20,7 +20,7 @@ use crate::engine::resync::Counts;
 use crate::run::{Report, Trouble};
 use crate::stop::Stop;
 use crate::store::checkpoint::SiteRole;
-use crate::switchover::revisions::{SLACK};
+use crate::switchover::revisions::SLACK;
 
 /// How long a side may be silent before it is reported: a leader election or a member's restart takes this long.
 const SILENCE_BEFORE_REPORT: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use futures::future::LocalBoxFuture;
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::config::{AgentConfig, RunState, Fence};
+use super::config::{AgentConfig, Fence, RunState};
 use super::duty::{Duty, Sight};
 use super::environment::{Environment, Etcds};
 use super::file::read;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::comparison::{
     Comparison, Equal, LastWrites, last_revision, read_source_changes, within_drain_limit,
 };
-use super::config::{AgentConfig};
+use super::config::AgentConfig;
 use super::engine_settings::{run_request, writers};
 use super::handover::{self, Handover};
 use super::opening::{admit_writers, complete_promotion};
@@ -26,7 +26,7 @@ use crate::run::Ended;
 use crate::stop::Stop;
 use crate::switchover::permissions::Purpose;
 use crate::switchover::permissions::{Removed, Writers};
-use crate::switchover::revisions::{MARGIN, HEADROOM};
+use crate::switchover::revisions::{HEADROOM, MARGIN};
 use crate::switchover::site::BothSides;
 use crate::switchover::steps::{self, Attempt, Compared, KEPT_OUT, Promotion};
 use crate::text::shown;

@@ -5,7 +5,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use super::transaction::{Op, capacity, Lease};
+use super::transaction::{Lease, Op, capacity};
 use crate::config::{LeasePolicy, Limits};
 use crate::keyspace::{Fate, Keyspace};
 

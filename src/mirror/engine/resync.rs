@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_report::mirror::leases::HoldingLeases;
 
 use super::batch::KeyChange;
-use super::transaction::{Op, Lease};
+use super::transaction::{Lease, Op};
 use crate::config::{Config, LeasePolicy};
 use crate::keyspace::{Fate, Keyspace};
 use crate::store::checkpoint::{Area, Checkpoint, Unreadable};

@@ -16,7 +16,7 @@ use super::permissions::Purpose;
 use super::permissions::{self, FenceError, Removed, Writers};
 use super::promote::expire_held_keys;
 use super::revisions::raise_by_puts;
-use super::site::{Head, Keys, Reply, RequestError, Site, WatchAnswers, Health};
+use super::site::{Head, Health, Keys, Reply, RequestError, Site, WatchAnswers};
 use crate::client::connect::{Access, reach, read_status};
 use crate::client::error::ErrorKind;
 use crate::client::keys::{read_at, read_keys, read_with};

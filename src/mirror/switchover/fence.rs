@@ -441,6 +441,7 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
+    use crate::keyspace::{Fate, Mapping};
 
     fn grant(kind: PermissionKind, key: &str, end: &str) -> Grant {
         Grant { kind, range: Range { key: key.into(), end: end.into() } }
@@ -556,5 +557,101 @@ mod tests {
                 (PermissionKind::ReadWrite, "/b")
             ]
         );
+    }
+
+    fn keyspace(prefix: &str, ignore: &[&str]) -> Keyspace {
+        let mappings = [Mapping { source: prefix.to_owned(), target: prefix.to_owned() }];
+        Keyspace::new(
+            &mappings,
+            &ignore.iter().map(|pattern| (*pattern).to_owned()).collect::<Vec<_>>(),
+            Side::Source,
+        )
+        .unwrap()
+    }
+
+    const KEYS: [&str; 12] = [
+        "!",
+        "/a",
+        "/a/",
+        "/a/c",
+        "/a/c/1",
+        "/a/c0",
+        "/a/cache",
+        "/a/x",
+        "/a/x\0",
+        "/a0",
+        "/b/1",
+        "/__quorate/mirror/default/site",
+    ];
+
+    #[test]
+    fn a_fence_closes_every_mirrored_key_and_no_ignored_prefix() {
+        for (pattern, open) in [
+            ("/a/c.*", &["/a/c", "/a/c/1", "/a/c0", "/a/cache"][..]),
+            ("^/a/c(/.*)?$", &["/a/c", "/a/c/1"]),
+            (r"\/a/x", &["/a/x"]),
+            ("/a/c|/a/x.*", &[]),
+            (r"/a/c\.*", &[]),
+            ("/a/./.*", &[]),
+            ("(?i)/a/c.*", &[]),
+        ] {
+            let keyspace = keyspace("", &[pattern]);
+            let closed = closed_spans(&keyspace);
+            let is_open = |key: &&str| !closed.iter().any(|span| span.contains(key.as_bytes()));
+            assert_eq!(KEYS.into_iter().filter(is_open).collect::<Vec<_>>(), open, "{pattern}");
+            assert!(open.iter().all(|key| keyspace.of_source(key.as_bytes()) == Fate::Ignored), "{pattern}");
+        }
+    }
+
+    /// F1, F2 and F4, for all roles of up to three of these permissions, and a crash after any change.
+    #[test]
+    fn a_fence_takes_only_the_closed_keys_and_gives_everything_back() {
+        let ranges =
+            [("\0", "\0"), ("/a/", "/a0"), ("/a/c/", "/a/c0"), ("/a/x", ""), ("/a/c", "/b0"), ("/a0", "\0")];
+        let all: Vec<Grant> = ranges
+            .iter()
+            .flat_map(|(key, end)| [Read, Write, ReadWrite].map(|kind| grant(kind, key, end)))
+            .collect();
+        let may = |book: &Book, not: PermissionKind, key: &str| {
+            book.roles["writers"]
+                .iter()
+                .any(|grant| grant.kind != not && span_of(&grant.range).contains(key.as_bytes()))
+        };
+        let sorted = |book: &Book| {
+            book.roles["writers"]
+                .iter()
+                .map(|grant| (grant.range.clone(), grant.kind))
+                .collect::<BTreeSet<_>>()
+        };
+        for spans in [keyspace("", &["/a/c/.*"]), keyspace("/a/", &[]), keyspace("/a/", &["/a/c(/.*)?"])]
+            .map(|keyspace| closed_spans(&keyspace))
+        {
+            for choice in 0..all.len().pow(3) {
+                let mut before = book(&[("writers", Vec::new())]);
+                let setting = |power| {
+                    let Grant { kind, range } = all[choice / all.len().pow(power) % all.len()].clone();
+                    Setting { role: "writers".to_owned(), range, kind: Some(kind) }
+                };
+                before.apply((0..3).map(setting).collect());
+                let closure =
+                    before.closure(&Fenced { roles: &["writers".to_owned()], own: None, spans: &spans });
+                let mut fenced = before.clone();
+                for setting in closure.closing() {
+                    fenced.apply(vec![setting]);
+                    let mut lifted = fenced.clone();
+                    lifted.apply(closure.lifting());
+                    assert_eq!(sorted(&lifted), sorted(&before));
+                }
+                for key in KEYS {
+                    let is_closed = spans.iter().any(|span| span.contains(key.as_bytes()));
+                    assert_eq!(
+                        may(&fenced, Read, key),
+                        may(&before, Read, key) && !is_closed,
+                        "{key} in {before:?}"
+                    );
+                    assert_eq!(may(&fenced, Write, key), may(&before, Write, key), "{key} in {before:?}");
+                }
+            }
+        }
     }
 }

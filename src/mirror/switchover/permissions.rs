@@ -11,22 +11,24 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_client::auth;
-use etcd_client::{AuthClient, Client, Compare, CompareOp, Error, RoleRevokePermissionOptions, Txn, TxnOp, ResponseHeader};
+use etcd_client::{
+    AuthClient, Client, Compare, CompareOp, Error, ResponseHeader, RoleRevokePermissionOptions, Txn, TxnOp,
+};
 use futures::{StreamExt, TryStreamExt};
+use quorate_client::auth;
 use quorate_client::auth::is_on;
 use quorate_client::error::{EtcdError, classify};
 use quorate_client::users::{grant_of, permission_of};
 use quorate_etcd::credential_files;
 use quorate_etcd::users::marked_names;
 
-use crate::client::keys::read_keys;
-use crate::store::checkpoint::to_json;
-use super::fence::{Book, FenceRecord, Fenced, Grant, PermissionKind, Range, Closure, Setting};
+use super::fence::{Book, Closure, FenceRecord, Fenced, Grant, PermissionKind, Range, Setting};
 use crate::client::connect::{Access, UserName, describe_error, reach, read_file, read_line};
+use crate::client::keys::read_keys;
 use crate::client::target::with_deadline;
 use crate::config::MirrorId;
 use crate::keyspace::Span;
+use crate::store::checkpoint::to_json;
 
 /// How long all requests may take together.
 const DEADLINE: Duration = Duration::from_secs(30);

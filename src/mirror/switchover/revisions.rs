@@ -11,13 +11,13 @@
 //!
 //! The follower's revision is raised by empty puts of the key `pad`, most of them while the mirror copies.
 
-use quorate_report::mirror::config::AgentConfig;
 use etcd_client::{Client, Error, ResponseHeader};
 use futures::future::try_join_all;
 use quorate_client::error::EtcdError;
 pub use quorate_report::mirror::LARGEST_GAP;
+use quorate_report::mirror::config::AgentConfig;
 
-use super::site::{RequestError, Site, Health};
+use super::site::{Health, RequestError, Site};
 use super::steps::SwitchError;
 use crate::client::keys::read_keys;
 use crate::client::target::with_deadline;

@@ -8,7 +8,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ContainerState, Pod, Secret};
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
-use quorate_api::cluster::{TlsMode, Plain};
+use quorate_api::cluster::{Plain, TlsMode};
 use quorate_api::mirror::{EtcdMirror, MirrorSite, MirrorState};
 use quorate_report::mirror::status::AgentStatus;
 use serde_json::Value;

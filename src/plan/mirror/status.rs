@@ -6,7 +6,11 @@ use quorate_api::condition::{
     CERTIFICATES_VALID, HISTORY_RISK, IN_SYNC, INITIAL_SYNC_COMPLETE, PAUSED, READY, RECONCILING,
     SOURCE_REACHABLE, STALLED, SWITCHOVER_READY, Statement, TARGET_REACHABLE, VERIFIED,
 };
-use quorate_api::mirror::{EtcdMirror, EtcdMirrorStatus, GivesUp, LagStatus, LeftoversStatus, MirrorState, PatternStatus, PlanStatus, RequestsDone, ResyncStatus, SiteStatus, SwitchStatus, SwitchStepStatus, VerificationStatus, Confirmation};
+use quorate_api::mirror::{
+    Confirmation, EtcdMirror, EtcdMirrorStatus, GivesUp, LagStatus, LeftoversStatus, MirrorState,
+    PatternStatus, PlanStatus, RequestsDone, ResyncStatus, SiteStatus, SwitchStatus, SwitchStepStatus,
+    VerificationStatus,
+};
 use quorate_api::reason::Reason;
 use quorate_report::counted;
 use quorate_report::mirror::config::likely_mistake;

@@ -506,7 +506,8 @@ mod tests {
             key_file: file("tls.key"),
             ..CredentialFiles::default()
         };
-        Site { fence_switches_auth: false,
+        Site {
+            fence_switches_auth: false,
             name: name.to_owned(),
             endpoints: vec![format!("https://{name}.example:2379")],
             credentials,

@@ -32,6 +32,7 @@ pub(crate) const TESTS: &[Tests] = &[
             // Mirror
             "mirror::approvals::",
             "mirror::copies::",
+            "mirror::defaults::",
             "mirror::foreign::",
             "mirror::keys::",
             "mirror::kills::kills_at_any_moment",

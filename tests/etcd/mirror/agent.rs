@@ -237,12 +237,18 @@ async fn after_a_promotion_by_hand_nothing_is_copied_either_way() {
     let agent = Mirror::by_file(&file.path());
     level(&pair.source, &pair.target).await;
     let mut promote = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    promote.args(["mirror", "promote", "--target", &format!("{CLOSED},{}", pair.target.endpoints())]);
+    promote.args([
+        "mirror",
+        "promote",
+        "--clients-restart",
+        "--target",
+        &format!("{CLOSED},{}", pair.target.endpoints()),
+    ]);
     assert!(promote.output().unwrap().status.success());
     pair.source.etcd.put("/k/of the lost side", "1").await;
     let mismatch = |status: &AgentStatus| problem(status) == Some(ProblemReason::ActiveMismatch);
     until_it_says(&agent, "that b was promoted", mismatch).await;
-    for (active, fence) in [("b", None), ("a", Some(Fence::Manual)), ("a", None)] {
+    for (active, fence) in [("a", None), ("a", Some(Fence::Manual))] {
         file.change(|config| (config.active, config.fence) = (active.to_owned(), fence));
         until_it_says(&agent, "that it knows the new file", |status| {
             status.fingerprint == file.fingerprint()
@@ -250,6 +256,8 @@ async fn after_a_promotion_by_hand_nothing_is_copied_either_way() {
         .await;
         until_it_says(&agent, "the same of it", mismatch).await;
     }
+    file.change(|config| "b".clone_into(&mut config.active));
+    until_it_says(&agent, "its plan", |status| problem(status) == Some(ProblemReason::SiteReturned)).await;
     assert_eq!(held(&pair.source, "/k/").await.len(), 21, "the lost side was written to");
     assert_eq!(held(&pair.target, "/k/").await.len(), 20);
 }

@@ -38,7 +38,7 @@ async fn list(maps: &Api<ConfigMap>) -> String {
 }
 
 /// Moves the apiserver this often, the fourth time because its site is lost. Returns the informer's cache and a list.
-async fn after_moves(revisions: Revisions, moves: usize) -> (String, String) {
+async fn after_moves(revisions: Option<Revisions>, moves: usize) -> (String, String) {
     let pair = Pair::of("3.6").await;
     let mut client = pair.source.client().await;
     // The mirror copies only the last of them, so the other site's revision is far lower.
@@ -46,7 +46,10 @@ async fn after_moves(revisions: Revisions, moves: usize) -> (String, String) {
         client.put("/often", "1", None).await.unwrap();
     }
     let mut file = File::of(&pair);
-    file.change(|config| config.fence = Some(Fence::Manual));
+    file.change(|config| {
+        (config.fence, config.clients_restart) =
+            (Some(Fence::Manual), revisions.map(|_| ClientsRestart { term: 1 }))
+    });
     let (mut sites, folder, [address, _]) =
         (Sites::of(pair, file, revisions), TempDir::new().unwrap(), own_addresses());
     let mut command = Command::new(tool("informer"));
@@ -75,7 +78,7 @@ async fn after_moves(revisions: Revisions, moves: usize) -> (String, String) {
             maps.delete(&format!("of-{earlier}"), &DeleteParams::default()).await.unwrap();
         }
         let listed = list(&maps).await;
-        if revisions == Revisions::Independent && round > 0 {
+        if revisions.is_some() && round > 0 {
             pass(Duration::from_secs(20)).await;
         } else {
             until("the cache equals a list", async || cache(&mut informer) == listed).await;
@@ -96,13 +99,13 @@ async fn after_moves(revisions: Revisions, moves: usize) -> (String, String) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_informer_is_right_after_three_switches_and_a_loss() {
-    let (cache, listed) = after_moves(Revisions::Rising, 4).await;
+    let (cache, listed) = after_moves(None, 4).await;
     assert_eq!((cache.as_str(), listed.as_str()), ("changed=4 of-4=1", "changed=4 of-4=1"));
 }
 
-/// What the guide warns of.
+/// Why such a switchover needs a confirmation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_independent_revisions_it_silently_misses_changes() {
-    let (cache, listed) = after_moves(Revisions::Independent, 1).await;
+    let (cache, listed) = after_moves(Some(Revisions::Independent), 1).await;
     assert_eq!((cache.as_str(), listed.as_str()), ("changed=0 of-0=1", "changed=1 of-1=1"));
 }

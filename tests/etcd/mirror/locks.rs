@@ -83,7 +83,7 @@ async fn contend(leases: LeasePolicy, switches: usize) {
     contenders.take_turns().await;
     // The first scan finds the holders and the waiters.
     contenders.hold().await;
-    let (mut sites, mut random) = (Sites::of(pair, file, Revisions::Independent), StdRng::seed_from_u64(1));
+    let (mut sites, mut random) = (Sites::of(pair, file, None), StdRng::seed_from_u64(1));
     sites.agreed(0).await;
     for (term, to) in (1..).zip((1..=switches).map(|round| round % 2)) {
         // As the operator does, so that an agent which is killed before it has begun still knows of the request.
@@ -153,21 +153,21 @@ async fn only_leases_that_had_nothing_but_mirrored_keys_are_revoked_and_the_read
     lease_with(&mut client, 3, 600, &["/k/local/own"]).await;
     lease_with(&mut client, 4, 600, &[]).await;
     let agent = Mirror::by_file(&file.path());
-    let Readiness { obstacle, warnings } = readiness(&agent, |_| true).await;
+    let Readiness { obstacle, warnings, .. } = readiness(&agent, |_| true).await;
     println!("{warnings:#?}");
-    assert!(obstacle.is_none() && warnings[0].starts_with("At least 1 key with a longer TTL would expire"));
-    assert!(warnings[1].contains("/k/lock/ can have two holders"));
+    assert!(obstacle.is_none() && warnings[0].contains("/k/lock/ can have two holders"));
     let recorder = pair.source.etcd.record().await;
     file.change(|config| config.active = "b".to_owned());
     until_it_says(&agent, "that b is active", follows("b")).await;
     let copy = async || held(&pair.target, "/k/token").await[&b"/k/token".to_vec()].lease;
-    until("the copy begins to expire", async || granted_ttl(&pair.target, copy().await).await == 60).await;
+    until("the copy begins to expire", async || granted_ttl(&pair.target, copy().await).await < 800_000)
+        .await;
+    until("the old leases are revoked", async || own(&pair.source, "sessions").await.is_none()).await;
     for (lease, ttl) in [(1, 0), (2, 60), (3, 600), (4, 600)] {
         assert_eq!(granted_ttl(&pair.source, lease).await, ttl, "the lease {lease}");
     }
     let changes = recorder.all(&pair.source.etcd).await;
     assert!(!changes.iter().any(|change| change.key.starts_with(b"/k/") && change.value.is_none()));
-    assert_eq!(own(&pair.source, "sessions").await, None);
 }
 
 /// The leases of the contenders for `/k/lock`, in their order. No two may be tied.
@@ -187,7 +187,7 @@ async fn with_queue() -> Sites {
     for lease in [3, 1, 2] {
         lease_with(&mut client, lease, 600, &[&format!("/k/lock/{lease}")]).await;
     }
-    let sites = Sites::of(pair, file, Revisions::Independent);
+    let sites = Sites::of(pair, file, None);
     sites.settled(0).await;
     sites
 }
@@ -241,16 +241,11 @@ async fn writers_do_not_wait_for_the_leases() {
         // With `Strip` the leases are gone after the first switchover.
         for to in (1..=if policy == LeasePolicy::Strip { 1 } else { rounds }).map(|round| round % 2) {
             level(sides[1 - to], sides[to]).await;
-            // A new follower has no fence, so only the status tells when it is active.
-            let is_closed = own(sides[to], "fence").await.is_some();
+            until("the follower is fenced", async || own(sides[to], "fence").await.is_some()).await;
             let application = Application::writing(sides[1 - to], "leases").await;
             file.change(|config| NAMES[to].clone_into(&mut config.active));
             application.denied().await;
             let begun = Instant::now();
-            let is_published = |said: &AgentStatus| said.active.as_deref() == Some(NAMES[to]);
-            if !is_closed {
-                until_it_says(&agent, "that the new site is active", is_published).await;
-            }
             until("writers are let in", async || may_write(sides[to], "/k/let in").await).await;
             pauses.push(begun.elapsed());
             until_it_says(&agent, "that it is switched", follows(NAMES[to])).await;

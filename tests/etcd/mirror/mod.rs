@@ -35,6 +35,7 @@ mod access;
 mod agent;
 mod approvals;
 mod copies;
+mod defaults;
 mod directions;
 mod foreign;
 mod history;

@@ -101,32 +101,32 @@ async fn restore_and_follow_advice(restored: usize, backup: &str, revisions: Rev
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_active_site_is_restored_from_before_the_mirror() {
-    restore_and_follow_advice(0, BACKUPS[0], Revisions::Independent).await;
+    restore_and_follow_advice(0, BACKUPS[0], None).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_active_site_is_restored_from_before_a_switch_and_back() {
-    restore_and_follow_advice(0, BACKUPS[1], Revisions::Rising).await;
+    restore_and_follow_advice(0, BACKUPS[1], None).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_active_site_is_restored_from_when_it_followed() {
-    restore_and_follow_advice(0, BACKUPS[2], Revisions::Independent).await;
+    restore_and_follow_advice(0, BACKUPS[2], None).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_follower_is_restored_from_before_the_mirror() {
-    restore_and_follow_advice(1, BACKUPS[0], Revisions::Independent).await;
+    restore_and_follow_advice(1, BACKUPS[0], None).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_follower_is_restored_from_before_a_switch_and_back() {
-    restore_and_follow_advice(1, BACKUPS[1], Revisions::Independent).await;
+    restore_and_follow_advice(1, BACKUPS[1], None).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_follower_is_restored_from_when_it_was_active() {
-    restore_and_follow_advice(1, BACKUPS[2], Revisions::Independent).await;
+    restore_and_follow_advice(1, BACKUPS[2], None).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -41,15 +41,15 @@ fn file_at(pair: &Pair, common: &AgentConfig, site: usize, direct: usize) -> Fil
 
 impl Sites {
     /// `a` is active, and `b` has all of its keys.
-    async fn start(revisions: Revisions) -> Self {
+    async fn start() -> Self {
         let (pair, secrets) = guarded().await;
-        let sites = Self::of(pair, secrets, revisions);
+        let sites = Self::of(pair, secrets, None);
         sites.settled(0).await;
         sites
     }
 
     /// Starts an agent at each site, with the settings of this file.
-    pub(super) fn of(pair: Pair, secrets: File, revisions: Revisions) -> Self {
+    pub(super) fn of(pair: Pair, secrets: File, revisions: Option<Revisions>) -> Self {
         let config = AgentConfig { revisions, ..secrets.config.clone() };
         let files = [0, 1].map(|site| file_at(&pair, &config, site, site));
         let agents = files.each_ref().map(|file| Some(Mirror::by_file(&file.path())));
@@ -184,7 +184,7 @@ async fn must_list_again(side: &Side, revision: i64) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_agents_switch_both_ways_and_the_revision_rises() {
-    let mut sites = Sites::start(Revisions::Rising).await;
+    let mut sites = Sites::start().await;
     let mut client = sites.side(0).client().await;
     for _ in 0..2000 {
         client.put("/k/often", "1", None).await.unwrap();
@@ -230,7 +230,7 @@ async fn an_old_reading_of_a_new_pair_is_not_taken_for_a_loss_of_data() {
 /// A restarted agent cannot tell from its first readings whether the pair is new.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_without_its_data_stays_withdrawn_when_the_agents_restart() {
-    let mut sites = Sites::start(Revisions::Independent).await;
+    let mut sites = Sites::start().await;
     sites.side_mut(0).etcd.empty().await;
     guard(sites.side_mut(0)).await;
     for site in 0..2 {
@@ -247,9 +247,15 @@ async fn a_site_without_its_data_stays_withdrawn_when_the_agents_restart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_pair_refuses_the_failover_of_a_former_one() {
     let (pair, mut secrets) = guarded().await;
-    let gives_up = GivesUp { site: NAMES[1].to_owned(), term: 1, attempt: 1, unfinished_scan: false };
+    let gives_up = GivesUp {
+        site: NAMES[1].to_owned(),
+        term: 1,
+        attempt: 1,
+        unfinished_scan: false,
+        clients_restart: false,
+    };
     secrets.change(|config| config.gives_up = Some(gives_up));
-    let sites = Sites::of(pair, secrets, Revisions::Rising);
+    let sites = Sites::of(pair, secrets, None);
     let refused = sites.has_problem(0, ProblemReason::FailoverRefused).await;
     assert_eq!((refused.active.as_deref(), refused.term), (Some(NAMES[0]), Some(1)), "{refused:?}");
     assert!(may_write(sites.side(0), "/k/new").await);
@@ -259,8 +265,8 @@ async fn a_new_pair_refuses_the_failover_of_a_former_one() {
 /// The empty writes take the follower past its checkpoint, and the automatic compaction then removes the checkpoint's revision.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_site_is_switched_after_its_follower_has_compacted() {
-    let mut sites = Sites::start(Revisions::Rising).await;
-    sites.says(1, "that it is ahead", |said| said.revision_gap == Some(0)).await;
+    let mut sites = Sites::start().await;
+    sites.says(1, "that it is padded", |said| said.revision_gap == Some(0)).await;
     sites.side(1).etcd.put("/__quorate/mirror/default/pad", "").await;
     sites.side(1).etcd.compact().await;
     sites.files[1].change(|config| config.requests.verify = Some("now".to_owned()));
@@ -283,7 +289,7 @@ async fn a_mirror_with_one_agent_becomes_a_pair_without_a_new_copy() {
     level(&pair.target, &pair.source).await;
     alone.kill();
 
-    let mut sites = Sites::of(pair, file, Revisions::Rising);
+    let mut sites = Sites::of(pair, file, None);
     sites.settled(1).await;
     let copier = sites.says(0, "what it has done", |_| true).await;
     assert_eq!((copier.term, copier.last_resync.map(|resync| resync.reason)), (Some(2), None));
@@ -296,7 +302,7 @@ async fn a_mirror_with_one_agent_becomes_a_pair_without_a_new_copy() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_site_is_given_up_once_and_returns_with_approval() {
-    let mut sites = Sites::start(Revisions::Rising).await;
+    let mut sites = Sites::start().await;
     sites.cut(true);
     assert!(may_write(sites.side(0), "/k/only at a").await);
     let last = sites.side(0).etcd.head().await;
@@ -342,7 +348,7 @@ async fn a_lost_site_is_given_up_once_and_returns_with_approval() {
 }
 
 async fn lose_in_step(lost: usize, step: &'static str) {
-    let mut sites = Sites::start(Revisions::Independent).await;
+    let mut sites = Sites::start().await;
     assert!(may_write(sites.side(0), "/k/before").await);
     level(sites.side(0), sites.side(1)).await;
     // So far that each step can be seen, also those that only ask the agent's own site.
@@ -401,7 +407,7 @@ async fn either_site_is_lost_in_each_step_of_a_switch() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_that_is_given_up_behind_a_cut_link_withdraws() {
-    let mut sites = Sites::start(Revisions::Independent).await;
+    let mut sites = Sites::start().await;
     sites.cut(true);
     assert!(may_write(sites.side(0), "/k/only at a").await);
     sites.fail_over(1).await;
@@ -414,10 +420,19 @@ async fn a_site_that_is_given_up_behind_a_cut_link_withdraws() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refused_failover_is_not_carried_out_in_a_later_outage() {
-    let mut sites = Sites::start(Revisions::Independent).await;
+    let mut sites = Sites::start().await;
     // With roles, the change of `active` would switch the sites without loss.
     sites.files.iter_mut().for_each(|file| file.change(|config| config.fence = Some(Fence::Manual)));
-    sites.commit(1, Some(&GivesUp { site: "a".to_owned(), term: 1, attempt: 1, unfinished_scan: false }));
+    sites.commit(
+        1,
+        Some(&GivesUp {
+            site: "a".to_owned(),
+            term: 1,
+            attempt: 1,
+            unfinished_scan: false,
+            clients_restart: false,
+        }),
+    );
     sites.has_problem(1, ProblemReason::FailoverRefused).await;
     sites.agents[1].take().unwrap().kill();
     sites.cut(true);
@@ -432,7 +447,7 @@ async fn a_refused_failover_is_not_carried_out_in_a_later_outage() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_that_is_cut_in_the_fence_keeps_writers_out_for_seconds_only() {
-    let mut sites = Sites::start(Revisions::Independent).await;
+    let mut sites = Sites::start().await;
     sites.distance(300);
     sites.commit(1, None);
     until("writers are kept out", async || !may_write(sites.side(0), "/k/before").await).await;
@@ -449,11 +464,16 @@ async fn a_link_that_is_cut_in_the_fence_keeps_writers_out_for_seconds_only() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn if_both_sites_are_given_up_a_user_chooses_and_approves() {
-    let mut sites = Sites::start(Revisions::Independent).await;
+    let mut sites = Sites::start().await;
     sites.cut(true);
     for site in 0..2 {
-        let gives_up =
-            GivesUp { site: NAMES[1 - site].to_owned(), term: 1, attempt: 1, unfinished_scan: false };
+        let gives_up = GivesUp {
+            site: NAMES[1 - site].to_owned(),
+            term: 1,
+            attempt: 1,
+            unfinished_scan: false,
+            clients_restart: false,
+        };
         sites.commit_at(site, site, Some(&gives_up));
     }
     for (site, term) in [(0, 3), (1, 2)] {
@@ -475,13 +495,13 @@ async fn if_both_sites_are_given_up_a_user_chooses_and_approves() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn declarations_that_disagree_are_reported_by_the_observer() {
     let with = async |edit: fn(&mut AgentConfig), reason| {
-        let mut sites = Sites::start(Revisions::Independent).await;
+        let mut sites = Sites::start().await;
         sites.files[0].change(edit);
         assert_eq!(sites.has_problem(0, reason).await.active.as_deref(), Some("a"));
         assert!(may_write(sites.side(0), "/k/still").await);
     };
     let both_observe = async {
-        let mut sites = Sites::start(Revisions::Independent).await;
+        let mut sites = Sites::start().await;
         sites.files[1].change(|config| config.site = Some("a".to_owned()));
         sites.says(1, "that it observes", |said| said.observes).await;
         assert!(may_write(sites.side(0), "/k/not copied").await);

@@ -291,10 +291,10 @@ async fn keys_that_had_a_lease_expire_also_if_the_switch_did_not_see_to_it() {
         let lease = held(&pair.target, "/k/lock").await[&b"/k/lock".to_vec()].lease;
         pair.target.client().await.lease_time_to_live(lease, None).await.unwrap().ttl()
     };
-    assert!(seconds().await > 600, "it stays for ever");
+    assert!(seconds().await > 750, "it stays for ever");
     file.change(|config| config.active = "b".to_owned());
     let _agent = Mirror::by_file(&file.path());
-    until("it expires", async || seconds().await <= 60).await;
+    until("it expires", async || (600..=750).contains(&seconds().await)).await;
 }
 
 /// At every step before the promotion.
@@ -475,6 +475,7 @@ fn by_flags(pair: &Pair, file: &File) -> Mirror {
 pub(super) fn mirror(pair: &Pair, file: &File, verb: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     command.args(["mirror", verb, "--target", &pair.target.endpoints(), "--target-user", "mirror"]);
+    command.args((verb == "promote").then_some("--clients-restart"));
     command.args(["--target-password-file", &file.secret("command.password", "mirror")]);
     command.output().unwrap()
 }
@@ -626,6 +627,8 @@ fn writers(etcd: &Etcd, secrets: &TempDir) -> Writers {
         roles: vec![WRITERS.to_owned()],
         client_role: None,
         spans: vec![Span::of_prefix(b"/k/")],
+        is_default: false,
+        turns_auth_on: false,
     }
 }
 
@@ -679,9 +682,9 @@ async fn permissions_are_restored_exactly_after_every_crash() {
         // The agent died after restoring half of them.
         let half = Permission::read_write("/k/");
         root.role_grant_permission(WRITERS, half).await.unwrap();
-        assert!(give_back(&side.root, &side.id).await.unwrap(), "{minor}");
+        assert!(give_back(&side.root, &side.id, false).await.unwrap(), "{minor}");
         assert_eq!(sorted().await, before, "{minor}");
-        assert!(!give_back(&side.root, &side.id).await.unwrap(), "{minor}: it was not forgotten");
+        assert!(!give_back(&side.root, &side.id, false).await.unwrap(), "{minor}: it was not forgotten");
 
         // Only the record exists, and nothing is removed yet. A role that no longer exists needs no permissions.
         let gone = RevokedPermission {
@@ -692,7 +695,7 @@ async fn permissions_are_restored_exactly_after_every_crash() {
         };
         let record = FenceRecord::parse(&record).unwrap().with(vec![gone]);
         client.kv_client().put(key.clone(), record.text(), None).await.unwrap();
-        assert!(give_back(&side.root, &side.id).await.unwrap(), "{minor}");
+        assert!(give_back(&side.root, &side.id, false).await.unwrap(), "{minor}");
         assert_eq!(sorted().await, before, "{minor}");
         client.kv_client().put(key, record.text(), None).await.unwrap();
         fence(&side).await.unwrap();
@@ -731,18 +734,13 @@ fn many() -> usize {
 /// the limit for that time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writers_wait_only_for_what_has_changed_since_the_comparison() {
-    time_switches(Revisions::Independent, if super::full() { (10, 10) } else { (2, 1) }).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writers_wait_only_for_the_last_revisions_that_are_added() {
-    time_switches(Revisions::Rising, (if super::full() { 10 } else { 2 }, 0)).await;
+    time_switches(if super::full() { (10, 10) } else { (2, 1) }).await;
 }
 
 /// Switches so often from a current source, and then so often from one that reports an old release.
-async fn time_switches(revisions: Revisions, (current, old): (usize, usize)) {
+async fn time_switches((current, old): (usize, usize)) {
     let (pair, mut file) = guarded().await;
-    file.change(|config| config.revisions = revisions);
+
     pair.source.etcd.fill("/k/many/", many(), 100).await;
     let agent = Mirror::by_file(&file.path());
     level(&pair.source, &pair.target).await;
@@ -767,9 +765,6 @@ async fn time_switches(revisions: Revisions, (current, old): (usize, usize)) {
         file.change(|config| name.clone_into(&mut config.active));
         let acknowledged = application.denied().await;
         let begun = Instant::now();
-        // The first follower has no fence, and a write to it would refuse the switch.
-        let is_active = |site: Vec<u8>| SiteRecord::parse(&site).unwrap().role == SiteRole::Active;
-        until("it is promoted", async || own(to, "site").await.is_some_and(is_active)).await;
         until("writers are let in", async || may_write(to, "/k/let in").await).await;
         let said = until_it_says(&agent, "that it is switched", follows(name)).await;
         let switch = said.switch.unwrap();
@@ -789,7 +784,7 @@ async fn time_switches(revisions: Revisions, (current, old): (usize, usize)) {
         let (keys, count) = (many(), times.len());
         let (median, worst) = ((times[(count - 1) / 2] + times[count / 2]) / 2, times[count - 1]);
         println!(
-            "measured: {count} switches of {keys} keys from {release}, {revisions:?}: median {median:.2?}, worst {worst:.2?}"
+            "measured: {count} switches of {keys} keys from {release}: median {median:.2?}, worst {worst:.2?}"
         );
     }
 }

@@ -6,6 +6,7 @@ use quorate_mirror::agent::engine_settings::run_request;
 use quorate_mirror::engine::transaction::{Node, Outcome, Transaction, TxnAnswer};
 use quorate_mirror::store::checkpoint::Checkpoint;
 use quorate_mirror::store::configs::StoredConfig;
+use quorate_mirror::switchover::revisions::MARGIN;
 use quorate_mirror::switchover::site::Keys;
 
 use super::site::Request;

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use quorate_mirror::agent::config::Revisions;
 use quorate_mirror::agent::status::ProblemReason;
 
 use super::bugs::Bug;

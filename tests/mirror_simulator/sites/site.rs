@@ -6,18 +6,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use quorate_mirror::agent::config::Revisions;
 use quorate_mirror::config::MirrorId;
 use quorate_mirror::engine::assembler::{Canceled, Response, STREAM, WatchEvent};
 use quorate_mirror::engine::batch::KeyChange;
 use quorate_mirror::engine::resync::{Page, PageEntry};
 use quorate_mirror::engine::transaction::{Guard, Lease, Node, Transaction, TxnAnswer};
 use quorate_mirror::keyspace::{Keyspace, Span, next_key};
-use quorate_mirror::switchover::fence::FenceRecord;
-use quorate_mirror::switchover::permissions::{FenceError, Removed, Writers};
-use quorate_mirror::switchover::site::{Head, Keys, Reply, RequestError, Site, WatchAnswers};
+use quorate_mirror::switchover::fence::Closure;
+use quorate_mirror::switchover::leases::listing::LeaseInfo;
+use quorate_mirror::switchover::permissions::{FenceError, Purpose, Removed, Writers};
+use quorate_mirror::switchover::promote::Expiry;
+use quorate_mirror::switchover::site::{Head, Health, Keys, Reply, RequestError, Site, WatchAnswers};
 use tokio::time::sleep;
 
+use super::bugs::Bug;
 use super::world::{NAMES, Shared, World, own_key};
 use crate::etcd::{Change, Etcd};
 

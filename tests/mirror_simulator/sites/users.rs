@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_mirror::agent::config::{ActiveSite, GivesUp};
+use quorate_mirror::agent::config::{ActiveSite, ClientsRestart, GivesUp};
 use quorate_mirror::agent::run::Agent;
-use quorate_mirror::agent::status::{AgentPhase, AgentStatus};
+use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason};
 use quorate_mirror::run::SharedReport;
 use tokio::time::{Instant, sleep};
 
+use super::bugs::Bug;
 use super::engine::Simulated;
 use super::judge::published;
 use super::world::{Commit, NAMES, Shared, World, index};

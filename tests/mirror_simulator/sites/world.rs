@@ -1,5 +1,6 @@
 //! The state of a history: both etcds, the network, and what users have declared. [`judge`](super::judge) checks it.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use super::records::Record;
 use super::{
     Command, CountReason, Link, Machine, Mode, OwnKeys, SeenSite, SourceSample, Stage, Stop, TargetRequest,
 };
-use crate::config::{Config, claims_key, LeasePolicy};
+use crate::config::{Config, LeasePolicy, claims_key};
 use crate::engine::assembler::Assembler;
 use crate::engine::resync::{Counts, Owned};
 use crate::engine::transaction::{Guard, Lease, Node, OwnKey, Transaction, TxnAnswer};

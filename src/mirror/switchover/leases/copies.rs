@@ -19,7 +19,7 @@ use super::order;
 use super::queues::{Contenders, RecordedOrder};
 use crate::client::changes::Changes;
 use crate::client::leases::renew_lease;
-use crate::client::target::{with_deadline};
+use crate::client::target::with_deadline;
 use crate::config::MirrorId;
 use crate::engine::transaction::TtlClass;
 use crate::keyspace::{Keyspace, Side};

@@ -4,7 +4,7 @@
 //! election. So the leases are only listed, in the transaction that makes the old site a follower. The reverse mirror then moves or
 //! deletes their keys, as it does in any case, and each lease is revoked once it is empty.
 
-use std::collections::{BTreeSet, BTreeMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use etcd_client::{Client, Error};
 use futures::{StreamExt, TryStreamExt};
@@ -18,7 +18,7 @@ use crate::client::target::{to_etcd_txn, with_deadline};
 use crate::config::MirrorId;
 use crate::engine::transaction::TtlClass;
 use crate::engine::transaction::{Guard, Lease, Node, Transaction};
-use crate::keyspace::{Keyspace, Side, Fate};
+use crate::keyspace::{Fate, Keyspace, Side};
 
 /// Name of the key with the list.
 const LIST: &str = "sessions";
@@ -141,4 +141,23 @@ async fn end_session(follower: &Client, lease: i64, keyspace: &Keyspace) -> Resu
 /// Deletes the list.
 pub(crate) async fn delete_list(follower: &Client, id: &MirrorId) -> Result<(), Error> {
     with_deadline(follower.kv_client().delete(id.key(LIST), None)).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+
+    #[test]
+    fn only_long_lived_keys_that_are_no_contenders_get_their_remaining_time() {
+        let lease = |id, granted_ttl, key: &str| LeaseInfo {
+            id,
+            granted_ttl,
+            remaining_ttl: granted_ttl / 2,
+            keys: AttachedKeys::Listed(vec![key.into()]),
+        };
+        let sessions = [lease(1, 1000, "/token"), lease(2, 1000, "/lock/2"), lease(3, 60, "/heartbeat")];
+        let classes = remaining_classes(&sessions, &Config::whole().keyspace().unwrap());
+        assert_eq!(classes, BTreeMap::from([(b"/token".to_vec(), TtlClass::of(501))]));
+    }
 }

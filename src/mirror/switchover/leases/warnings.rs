@@ -7,7 +7,7 @@ use quorate_report::grouped;
 use super::listing::LeaseInfo;
 use super::queues::{MAX_QUEUE_LENGTH, queue_of};
 use crate::config::LeasePolicy;
-use crate::keyspace::{Keyspace, Side, Fate};
+use crate::keyspace::{Fate, Keyspace, Side};
 use crate::text::shown;
 
 /// What keeps the old site's clients from renewing their leases.
@@ -118,18 +118,30 @@ mod tests {
 
     #[test]
     fn ordinary_locks_get_no_warning() {
-        let leases = [lease(60, &["/lock/a"]), lease(3600, &["/local"]), lease(3600, &[])];
+        let leases = [lease(300, &["/lock/a"]), lease(3600, &["/local"]), lease(3600, &[])];
         assert_eq!(said(LeasePolicy::Strip, Renewals::Unfenced, &leases), "");
         assert_eq!(said(LeasePolicy::Recreate, Renewals::Denied, &leases), "");
     }
 
     #[test]
-    fn keys_that_expire_early_are_counted() {
+    fn skipped_keys_are_counted() {
         let leases = vec![lease(604_800, &["/token", "/event", "/local"]); 617];
-        expect!["At least 1,000 keys with a longer TTL would expire a minute after a switchover; leases: Recreate keeps the TTLs."]
-            .assert_eq(&said(LeasePolicy::Strip, Renewals::Denied, &leases));
-        expect!["At least 1 key with a lease would be missing after a switchover; leases: Recreate keeps the TTLs."]
-            .assert_eq(&said(LeasePolicy::Skip, Renewals::Denied, &[lease(5, &["/service"])]));
+        assert_eq!(said(LeasePolicy::Strip, Renewals::Denied, &leases), "");
+        expect![
+            "At least 1,000 keys with a lease would be missing after a switchover; leases: Strip copies them."
+        ]
+        .assert_eq(&said(LeasePolicy::Skip, Renewals::Denied, &leases));
+    }
+
+    #[test]
+    fn an_ignored_lock_that_is_held_is_named() {
+        let keyspace = Config { ignore: vec!["/locks/.*".to_owned()], ..Config::whole() }.keyspace().unwrap();
+        let said = |key| {
+            warnings_about_leases(LeasePolicy::Strip, Renewals::Denied, &[lease(10, &[key])], &keyspace)
+                .concat()
+        };
+        assert!(said("/locks/job/a").starts_with("The lock or election /locks/job/ is held"));
+        assert_eq!(said("/locks/heartbeat"), "");
     }
 
     #[test]
@@ -137,7 +149,6 @@ mod tests {
         let lock = || vec![lease(10, &["/lock/a"])];
         for (policy, renewals, leases, why) in [
             (LeasePolicy::Skip, Renewals::Denied, lock(), "free at once"),
-            (LeasePolicy::Strip, Renewals::Denied, vec![lease(61, &["/lock/a"])], "Shorten the TTL"),
             (
                 LeasePolicy::Strip,
                 Renewals::Denied,

@@ -1,0 +1,204 @@
+//! What a mirror does without being asked: its follower is read-only, keys keep their TTL, and revisions rise.
+
+use std::time::Duration;
+
+use etcd_client::{Permission, PutOptions};
+use quorate_mirror::agent::config::{ClientsRestart, Fence};
+use quorate_mirror::agent::status::{AgentStatus, Confirmation, ProblemReason};
+use quorate_mirror::config::MirrorId;
+use quorate_mirror::store::checkpoint::SiteRecord;
+use quorate_real_etcd::{Pair, Side, until};
+
+use super::agent::{problem, until_it_says};
+use super::sites::Sites;
+use super::switch::{follows, own};
+use super::{Mirror, held, level, pass};
+use crate::fenced_pair::{File, WRITERS, guarded, may_write};
+
+const WEEK: i64 = 604_800;
+
+/// A pair whose agent is root, and whose file has no fence. Its writers' role is that of an EtcdCluster's client Secret.
+async fn as_root() -> (Pair, File) {
+    let (pair, mut file) = guarded().await;
+    file.change(|config| {
+        let Some(Fence::Roles { root, .. }) = config.fence.take() else { panic!("a fence of roles") };
+        for site in &mut config.sites {
+            site.credentials = root[&site.name].clone();
+            site.client_role = Some(WRITERS.to_owned());
+        }
+    });
+    (pair, file)
+}
+
+async fn until_writable(side: &Side, key: &str, is_writable: bool) {
+    // The key is not there, so the follower stays equal.
+    let may_delete = async || side.etcd.client_as(WRITERS).await.delete(key, None).await.is_ok();
+    until(&format!("{key} is writable: {is_writable}"), async || may_delete().await == is_writable).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_follower_is_read_only_for_mirrored_keys_and_follows_each_edit() {
+    let (pair, mut file) = as_root().await;
+    for side in [&pair.source, &pair.target] {
+        side.client()
+            .await
+            .role_grant_permission(WRITERS, Permission::read_write("/other/").with_prefix())
+            .await
+            .unwrap();
+    }
+    let before = pair.target.etcd.permissions(WRITERS).await;
+    file.change(|config| config.ignore = vec!["/k/cache/.*".to_owned()]);
+    let agent = Mirror::by_file(&file.path());
+    until_writable(&pair.target, "/k/absent", false).await;
+    until_writable(&pair.target, "/other/absent", false).await;
+    assert!(may_write(&pair.target, "/k/cache/page").await && may_write(&pair.source, "/k/active").await);
+
+    file.change(|config| {
+        config.mappings = vec![["a", "b"].map(|site| (site.to_owned(), "/k/".to_owned())).into()]
+    });
+    until_writable(&pair.target, "/other/absent", true).await;
+    until_writable(&pair.target, "/k/absent", false).await;
+    until_it_says(&agent, "that it follows", follows("a")).await;
+    level(&pair.source, &pair.target).await;
+    let fence = async || {
+        pair.target
+            .client()
+            .await
+            .get(MirrorId::new("default").unwrap().key("fence"), None)
+            .await
+            .unwrap()
+            .kvs()[0]
+            .mod_revision()
+    };
+    let written = fence().await;
+    agent.kill();
+    let agent = Mirror::by_file(&file.path());
+    until_it_says(&agent, "its readiness", |said| said.readiness.is_some()).await;
+    pass(Duration::from_secs(1)).await;
+    assert_eq!(fence().await, written, "a fence that holds was written again");
+
+    file.change(|config| config.fence = Some(Fence::Manual));
+    until("the fence is lifted", async || own(&pair.target, "fence").await.is_none()).await;
+    assert_eq!(pair.target.etcd.permissions(WRITERS).await, before);
+    assert_eq!(own(&pair.target, "grants").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_edit_switches_the_sites_and_keys_keep_their_ttl() {
+    let (pair, mut file) = as_root().await;
+    let mut client = pair.source.client().await;
+    for (key, seconds) in [("/k/token", WEEK), ("/k/short", 30)] {
+        let lease = client.lease_grant(seconds, None).await.unwrap().id();
+        client.put(key, "1", Some(PutOptions::new().with_lease(lease))).await.unwrap();
+    }
+    let agent = Mirror::by_file(&file.path());
+    let mut sites = [("a", &pair.source), ("b", &pair.target)];
+    for _ in 0..3 {
+        let [(from, old), (to, new)] = sites;
+        until_it_says(&agent, "that it follows", follows(from)).await;
+        until_writable(new, "/k/absent", false).await;
+        level(old, new).await;
+        let last = old.etcd.head().await;
+        file.change(|config| to.clone_into(&mut config.active));
+        until_it_says(&agent, "that it has switched", follows(to)).await;
+        assert!(may_write(new, "/k/new").await && !may_write(old, "/k/old").await);
+        assert!(new.etcd.head().await > last);
+        until_expiry_within(new, "/k/token", WEEK - 600..=WEEK * 5 / 4).await;
+        pass(Duration::from_secs(2)).await;
+        assert!(old.etcd.head().await <= new.etcd.head().await, "the follower has overtaken the active site");
+        sites.reverse();
+    }
+}
+
+/// Waits until a key no longer has a holding lease, and checks the time that it has left.
+async fn until_expiry_within(side: &Side, key: &str, seconds: std::ops::RangeInclusive<i64>) {
+    let lease = async || held(side, key).await[key.as_bytes()].lease;
+    let holding = MirrorId::new("default").unwrap().holding_leases();
+    until("the key begins to expire", async || !holding.has(lease().await)).await;
+    let left = side.client().await.lease_time_to_live(lease().await, None).await.unwrap().ttl();
+    assert!(seconds.contains(&left), "{key} has {left} s left");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_keep_their_ttl_in_a_failover() {
+    let (pair, file) = as_root().await;
+    let mut sites = Sites::of(pair, file, None);
+    sites.settled(0).await;
+    let mut client = sites.side(0).client().await;
+    for (key, seconds) in [("/k/token", WEEK), ("/k/short", 30)] {
+        let lease = client.lease_grant(seconds, None).await.unwrap().id();
+        client.put(key, "1", Some(PutOptions::new().with_lease(lease))).await.unwrap();
+    }
+    level(sites.side(0), sites.side(1)).await;
+    sites.lose(0);
+    sites.fail_over(1).await;
+    until_expiry_within(sites.side(1), "/k/token", WEEK..=WEEK * 5 / 4).await;
+    until_expiry_within(sites.side(1), "/k/short", 30..=60).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_switchover_without_auth_and_with_a_prefix_needs_both_confirmations() {
+    let pair = Pair::of("3.6").await;
+    pair.source.etcd.fill("/k/", 10, 10).await;
+    let mut file = File::of(&pair);
+    file.change(|config| {
+        config.mappings = vec![["a", "b"].map(|site| (site.to_owned(), "/k/".to_owned())).into()]
+    });
+    let agent = Mirror::by_file(&file.path());
+    let said =
+        until_it_says(&agent, "its readiness", |said| said.readiness.is_some() && follows("a")(said)).await;
+    assert_eq!(
+        said.readiness.unwrap().confirmations,
+        [Confirmation::WritersStopped, Confirmation::ClientsRestart]
+    );
+    let waits_for = |reason| {
+        move |said: &AgentStatus| problem(said) == Some(reason) && said.phase.copies() && said.term == Some(1)
+    };
+
+    file.change(|config| "b".clone_into(&mut config.active));
+    let message = until_it_says(&agent, "what is missing", waits_for(ProblemReason::FenceMissing))
+        .await
+        .problem
+        .unwrap()
+        .message;
+    assert!(message.contains("fence: Manual") && message.contains("clientsRestart: {term: 1}"), "{message}");
+    file.change(|config| {
+        (config.fence, config.clients_restart) = (Some(Fence::Manual), Some(ClientsRestart { term: 2 }))
+    });
+    until_it_says(&agent, "that this is for another term", waits_for(ProblemReason::RestartUnconfirmed))
+        .await;
+    file.change(|config| config.clients_restart = Some(ClientsRestart { term: 1 }));
+    until_it_says(&agent, "that it has switched", follows("b")).await;
+    assert!(pair.target.etcd.head().await < 100, "a mirror of a prefix was padded");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_of_an_earlier_release_is_fenced_only_after_an_edit_of_the_fence() {
+    let (pair, mut file) = as_root().await;
+    file.change(|config| config.fence = Some(Fence::Manual));
+    let agent = Mirror::by_file(&file.path());
+    level(&pair.source, &pair.target).await;
+    agent.kill();
+    let record = SiteRecord {
+        read_only: false,
+        ..SiteRecord::parse(&own(&pair.target, "site").await.unwrap()).unwrap()
+    };
+    pair.target
+        .client()
+        .await
+        .put(MirrorId::new("default").unwrap().key("site"), record.text(), None)
+        .await
+        .unwrap();
+
+    file.change(|config| config.fence = None);
+    let _agent = Mirror::by_file(&file.path());
+    until("the agent has looked", async || own(&pair.target, "unfenced").await.is_some()).await;
+    pass(Duration::from_secs(1)).await;
+    assert_eq!(own(&pair.target, "fence").await, None);
+
+    file.change(|config| {
+        let root = config.sites.iter().map(|site| (site.name.clone(), site.credentials.clone())).collect();
+        config.fence = Some(Fence::Roles { roles: Vec::new(), root });
+    });
+    until_writable(&pair.target, "/k/absent", false).await;
+}
