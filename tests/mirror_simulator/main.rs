@@ -784,6 +784,25 @@ fn a_target_that_is_rolled_back_to_before_a_run_is_no_takeover() {
     assert_eq!((reason(true), reason(false)), (Some("CheckpointChanged"), Some("Fenced")));
 }
 
+/// The former agent copies on between the new agent's sample of the source and its takeover.
+#[test]
+fn a_takeover_from_a_running_agent_is_no_rewind_of_the_source() {
+    let mut pair = Pair::new(1, config(0), Bug::None);
+    write(&mut pair);
+    pair.start(Mode::Follow, None);
+    (0..WARM_UP).for_each(|round| calm_round(&mut pair, round));
+    pair.start(Mode::Follow, None);
+    // Request and answer, for the own keys and for the sample.
+    (0..4).for_each(|_| pair.advance(1, false));
+    (0..5).for_each(|_| write(&mut pair));
+    (0..WARM_UP).for_each(|round| calm_round(&mut pair, round));
+    (0..WARM_UP).for_each(|_| pair.advance(1, false));
+    write(&mut pair);
+    (0..WARM_UP).for_each(|round| calm_round(&mut pair, round));
+    let reasons: Vec<_> = pair.agents.iter().map(|agent| agent.over.as_ref().map(Stop::reason)).collect();
+    assert_eq!(reasons, [Some("Fenced"), None], "{}", pair.journal.join("\n"));
+}
+
 /// An earlier scan of the same run has deleted two keys. Then the source is empty.
 #[test]
 fn a_plan_counts_only_the_differences_of_its_own_scan() {

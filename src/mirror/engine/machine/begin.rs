@@ -17,7 +17,7 @@ use crate::store::checkpoint::{
     Unreadable,
 };
 use crate::store::configs::{Configs, StoredConfig};
-use crate::store::ledger::{Approval, Covers, FormerConfig, Ledger};
+use crate::store::ledger::{Approval, Covers, FormerConfig, Halt, Ledger};
 use crate::text::shown;
 
 /// Limit of the former configurations whose copies are counted.
@@ -315,6 +315,10 @@ impl Machine {
             return self.stop(*stop);
         }
         if let Some(why) = self.sample.as_ref().and_then(|sample| self.reason_to_count(sample)) {
+            if !checkpoint_is_unchanged && matches!(why, CountReason::Halted(Halt::SourceRewound(_))) {
+                // The former agent has copied revisions that are newer than the sample.
+                return self.read_own_keys_again();
+            }
             self.forget_watch();
             return self.start_counting(why);
         }
