@@ -134,6 +134,7 @@ async fn the_mirror_that_would_close_a_circle_is_refused_until_another_one_is_no
     let mut three = of_k("three", &c, &a);
     three.says("MirrorLoop").await;
     assert!(at(&b, "release", "one").status.success());
+    three.says("streaming the changes").await;
     b.etcd.put("/k/of b", "1").await;
     alike(&b, "/k/", &a, "/k/").await;
     let refused = ended(&a, &b, &["--id", "one", "--prefix", "/k/", "--once"]).await;
@@ -178,7 +179,8 @@ async fn the_way_back_is_refused_until_the_way_there_was_promoted() {
     assert!(at(&there, "promote", "forth").status.success());
     forth.says("was promoted").await;
     there.etcd.put("/k/there", "1").await;
-    let back = ended(&there, &here, &["--id", "back", "--prefix", "/k/", "--once"]).await;
+    let flags = ["--id", "back", "--prefix", "/k/", "--once", "--initial-sync=overwrite"];
+    let back = ended(&there, &here, &flags).await;
     assert_eq!(back.code, Some(0), "{}", back.said);
     alike(&there, "/k/", &here, "/k/").await;
 }

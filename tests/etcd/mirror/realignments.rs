@@ -31,6 +31,9 @@ async fn after_a_drill(revisions: Revisions) -> Sites {
     pair.source.etcd.snapshot(BACKUPS[0]);
     pair.target.etcd.snapshot(BACKUPS[0]);
     let mut sites = Sites::of(pair, file, revisions);
+    // The first sync adds keys to a target that has one already.
+    let plan = until_it_says(sites.agent(1), "its plan", |said| said.plan.is_some()).await.plan.unwrap();
+    sites.files[1].change(|config| config.requests.resync = Some(plan.hash));
     for (period, active) in [(1, 0), (2, 1), (3, 0)] {
         sites.commit(active, None);
         sites.settled(active).await;
@@ -55,6 +58,10 @@ async fn follow_advice(sites: &mut Sites) -> u64 {
             is_streaming &= is_current && follows(NAMES[0])(&said) && said.lag_revisions == Some(0);
             let (true, Some(problem)) = (is_current, said.problem) else { continue };
             if let Some(plan) = said.plan {
+                if sites.files[site].config.requests.resync.as_ref() == Some(&plan.hash) {
+                    // The plan is being carried out.
+                    continue;
+                }
                 deletes += plan.deletes;
                 sites.files[site].change(|config| config.requests.resync = Some(plan.hash));
             } else if problem.reason == ProblemReason::TargetDiffers {
@@ -135,8 +142,12 @@ async fn the_plan_for_a_site_without_records_says_how_to_keep_the_other_sites_da
     let kept = keys(sites.side(1)).await;
     sites.side_mut(0).etcd.restore(BACKUPS[0], &[]).await;
     let planned = until_it_says(sites.agent(0), "its plan", |said| said.plan.is_some()).await;
-    let has_stopped =
-        |said: &AgentStatus| said.observes && said.phase == AgentPhase::Stopped && said.readiness.is_none();
+    let has_stopped = |said: &AgentStatus| {
+        said.observes
+            && said.phase == AgentPhase::Stopped
+            && said.readiness.is_none()
+            && said.failover.is_some()
+    };
     let gives_up =
         until_it_says(sites.agent(1), "that nothing is copied", has_stopped).await.failover.unwrap();
     assert!(planned.problem.unwrap().message.contains(&format!("set active: b and {gives_up}.")));

@@ -65,7 +65,7 @@ async fn a_scan_writes_what_differs_and_nothing_else() {
         }
         let before = held(&target, "").await;
         let begun = Instant::now();
-        let mirror = Mirror::start(&source, &target, &["--resync"]);
+        let mirror = Mirror::start(&source, &target, &["--resync", "--foreign-writes", "repair"]);
         until_within(patience(), "the scan has ended", async || {
             let compared = mirror.metric("compared_keys").await;
             compared >= f64::from(keys - changed)

@@ -286,7 +286,8 @@ async fn keys_that_had_a_lease_expire_also_if_the_switch_did_not_see_to_it() {
     let compared = Compared::of_all_keys(verify_sites(sites.old.own(), sites.new.own()).await.unwrap());
     let attempt = Attempt::begin(sites.new.own()).await.unwrap();
     let term = promote(&sites, &attempt, &compared).await.unwrap();
-    steps::reverse(&sites, Reversal { from: None, term, to: "b", basis: Basis::Unconfirmed }).await.unwrap();
+    let basis = Basis::Compared(pair.source.etcd.head().await);
+    steps::reverse(&sites, Reversal { from: None, term, to: "b", basis }).await.unwrap();
     let seconds = async || {
         let lease = held(&pair.target, "/k/lock").await[&b"/k/lock".to_vec()].lease;
         pair.target.client().await.lease_time_to_live(lease, None).await.unwrap().ttl()
