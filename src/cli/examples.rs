@@ -62,7 +62,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("mirror switch", &["dc --to north --writers-stopped --wait", "dc --gives-up north --wait"]),
     ("mirror raise-revision", &["dc", "dc --gives-up 7c3a1f0e"]),
     ("mirror unfence", &["main"]),
-    ("mirror promote", &["--target http://10.1.0.1:2379"]),
+    ("mirror promote", &["--target http://10.1.0.1:2379 --clients-restart"]),
     ("mirror checkpoint", &["--target http://10.1.0.1:2379"]),
     ("mirror lost", &["--target http://10.1.0.1:2379"]),
     ("mirror release", &["--target http://10.1.0.1:2379 --id default"]),

@@ -268,7 +268,7 @@ for file in ca.crt tls.crt tls.key; do
 done
 kubectl port-forward service/standby 12379:2379 > /dev/null 2>&1 &
 sleep 3
-kubectl quorate mirror promote --target https://localhost:12379 --target-ca "$keys/ca.crt" --target-cert "$keys/tls.crt" --target-key "$keys/tls.key"
+kubectl quorate mirror promote --clients-restart --target https://localhost:12379 --target-ca "$keys/ca.crt" --target-cert "$keys/tls.crt" --target-key "$keys/tls.key"
 kill $!; rm -r "$keys"
 kubectl patch em dc --type=merge -p '{"spec": {"active": "north", "fence": {"mode": "Manual"}}}'
 kubectl wait configmap/dc-active --for=jsonpath='{.data.site}'=north --timeout=2m

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::EtcdMirror;
-use quorate_api::mirror::{EtcdMirrorStatus, FenceMode, GivesUp, Confirmation};
+use quorate_api::mirror::{Confirmation, EtcdMirrorStatus, FenceMode, GivesUp};
 use quorate_plan::mirror::readiness::{failover_gap_advice, switchover_warnings};
 use quorate_plan::mirror::self_heal::{GIT_HAS, git_has, override_annotation};
 use quorate_plan::mirror::writers::{COMMAND, WRITERS_STOPPED, is_left_over, said, stopped};

@@ -440,6 +440,7 @@ impl Book {
 mod tests {
     use expect_test::expect;
 
+    use super::PermissionKind::{Read, ReadWrite, Write};
     use super::*;
     use crate::keyspace::{Fate, Mapping};
 

@@ -138,7 +138,7 @@ const MODULES: &[Module] = &[
     Module {
         name: "clients",
         apart: false,
-        packages: &[".", "./contenders"],
+        packages: &[".", "./application", "./contenders"],
         flags: SMALL,
         c: false,
         extents: &[Extent::Verify, Extent::Tests, Extent::Kind, Extent::WithoutCluster],

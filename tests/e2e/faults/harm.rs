@@ -510,7 +510,7 @@ impl Link {
     }
 }
 
-pub(super) fn network_of(node: &str) -> String {
+pub(crate) fn network_of(node: &str) -> String {
     // A node of kind is a container of the same name.
     if std::env::var_os("QUORATE_CLUSTER").is_none() {
         let process = run(&["docker", "inspect", "--format={{.State.Pid}}", node]);

@@ -139,7 +139,7 @@ async fn foreign_writes_are_reported_and_reverted_on_request() {
     story("foreign", async |story| {
         clusters(story).await;
         story.write("k/", 50).await;
-        mirror(story, json!({})).await;
+        mirror(story, json!({"fence": {"mode": "Manual"}})).await;
         story.write_to("second", "k/stray-", 2).await;
         let told = until(story, "reports the foreign writes", says("ForeignWrites")).await.summary.unwrap();
         assert!(told.contains("k/stray-0"), "{told}");

@@ -1,5 +1,6 @@
 //! EtcdMirrors: two EtcdClusters and an agent between them.
 
+mod application;
 mod daily;
 mod leases;
 mod many;
@@ -188,7 +189,8 @@ async fn a_cluster_is_mirrored_although_the_agent_is_killed_again_and_again() {
 async fn switched(story: &Story) {
     change(story, json!({"active": "a"})).await;
     until(story, "follows", says("Healthy")).await;
-    let switch = ["mirror", "switch", "pair", "--writers-stopped", "--wait=3m", "-n", &story.namespace];
+    let switch = ["mirror", "switch", "pair", "--writers-stopped", "--clients-restart", "--wait=3m"];
+    let switch = [&switch[..], &["-n", &story.namespace]].concat();
     let (code, said, wrong) = quorate(&switch);
     assert_eq!(code, Some(0), "{said}{wrong}");
     let status = until(story, "follows the other site", says("Healthy")).await;
@@ -235,7 +237,14 @@ async fn told_and_stopped(story: &Story) {
     let compared = until(story, "was compared", compared).await.verification.unwrap();
     assert_eq!((compared.keys, compared.missing, compared.extra, compared.different), (400, 0, 0, 0));
 
-    // Changing `active` in the spec is not enough to switch the sites.
+    // Auth is not turned on for a part of the keys, so changing `active` is not enough to switch the sites.
+    assert!(!may_write(story, "second").await, "the target takes writes");
+    change(story, json!({"prefixes": ["k/"]})).await;
+    eventually("the fence is lifted, and auth is off", async || {
+        let status = story.cluster_named("second").await.status?;
+        (status.fenced_by.is_empty() && status.auth.as_deref() != Some("Fence")).then_some(())
+    })
+    .await;
     change(story, json!({"active": "b"})).await;
     let status = until(story, "does not switch without a fence", says("FenceMissing")).await;
     assert_eq!(status.source.as_deref(), Some("a"));
@@ -387,7 +396,8 @@ async fn at_target(story: &Story, verb: &str) -> String {
     let image = agent.spec.unwrap().template.spec.unwrap().containers.remove(0).image.unwrap();
     let target = format!("--target=https://second.{}.svc:2379", story.namespace);
     let tls = ["--target-ca=/tls/ca.crt", "--target-cert=/tls/tls.crt", "--target-key=/tls/tls.key"];
-    let command = [&["/usr/local/bin/quorate", "mirror", verb, &target][..], &tls].concat();
+    let mut command = [&["/usr/local/bin/quorate", "mirror", verb, &target][..], &tls].concat();
+    command.extend((verb == "promote").then_some("--clients-restart"));
     let (code, said) = story.run_in_pod_of(&image, "second", &command).await;
     assert_eq!(code, 0, "{said}");
     said

@@ -88,7 +88,7 @@ async fn revisions_rise_through_restores_hibernation_and_an_upgrade_and_a_fence_
         story.create_named("second", spec).await;
         story.healthy().await;
         story.write("k/before-", 50).await;
-        mirror(story, json!({"revisions": "Rising", "fence": {"mode": "Roles"}})).await;
+        mirror(story, json!({})).await;
         close_a_large_gap(story, ("main", "second")).await;
         switch(story, ("main", "second"), "b").await;
 

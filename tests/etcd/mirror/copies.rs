@@ -22,7 +22,8 @@ fn rewritten(before: &BTreeMap<Vec<u8>, Held>, after: &BTreeMap<Vec<u8>, Held>) 
 /// Runs a command that needs only the target.
 pub(super) fn at_target(verb: &str, target: &Side) -> Ended {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    let output = command.args(["mirror", verb, "--target", &target.endpoints()]).output().unwrap();
+    command.args(["mirror", verb, "--target", &target.endpoints()]);
+    let output = command.args((verb == "promote").then_some("--clients-restart")).output().unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     Ended { code: output.status.code(), said }
 }

@@ -100,7 +100,8 @@ fn of_k(id: &str, source: &Side, target: &Side) -> Mirror {
 /// Runs a subcommand that only needs a target.
 fn at(target: &Side, verb: &str, id: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    command.args(["mirror", verb, "--target", &target.endpoints(), "--id", id]).output().unwrap()
+    command.args(["mirror", verb, "--target", &target.endpoints(), "--id", id]);
+    command.args((verb == "promote").then_some("--clients-restart")).output().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

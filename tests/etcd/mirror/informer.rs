@@ -7,7 +7,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
-use quorate_mirror::agent::config::{Fence, Revisions};
+use quorate_mirror::agent::config::{ClientsRestart, Fence, Revisions};
 use quorate_real_etcd::Pair;
 use quorate_real_etcd::programs::{Running, own_addresses, until};
 use quorate_support::programs::tool;
@@ -15,7 +15,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::sites::Sites;
-use super::{level, pass};
+use super::{full, level, pass};
 use crate::fenced_pair::File;
 use crate::restores::apiserver_at;
 
@@ -37,7 +37,7 @@ async fn list(maps: &Api<ConfigMap>) -> String {
     each.collect::<Vec<_>>().join(" ")
 }
 
-/// Moves the apiserver this often, the fourth time because its site is lost. Returns the informer's cache and a list.
+/// Moves the apiserver this often: the second time late, and the fourth time because its site is lost. Returns the informer's cache and a list.
 async fn after_moves(revisions: Option<Revisions>, moves: usize) -> (String, String) {
     let pair = Pair::of("3.6").await;
     let mut client = pair.source.client().await;
@@ -67,6 +67,9 @@ async fn after_moves(revisions: Option<Revisions>, moves: usize) -> (String, Str
         } else {
             sites.commit(active, None);
             sites.agreed(active).await;
+        }
+        if round == 2 {
+            pass(Duration::from_secs(if full() { 600 } else { 5 })).await;
         }
         let etcd = &sites.side(active).etcd;
         let (_apiserver, client) =

@@ -230,7 +230,10 @@ async fn a_promoted_target_keeps_the_keys_whose_owners_come_over() {
     has_lease(&pair.target, "/stays", stays.lease).await;
     level(&pair.source, &pair.target).await;
     let mut promote = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    let done = promote.args(["mirror", "promote", "--target", &pair.target.endpoints()]).status().unwrap();
+    let done = promote
+        .args(["mirror", "promote", "--clients-restart", "--target", &pair.target.endpoints()])
+        .status()
+        .unwrap();
     assert!(done.success());
     mirror.kill();
     let mut client = pair.target.client().await;
@@ -266,7 +269,7 @@ async fn all_leased_keys_expire_after_a_promotion_however_many_there_are() {
         target.txn(Txn::new().and_then(puts.collect::<Vec<_>>())).await.unwrap();
     }
     let mut promote = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    promote.args(["mirror", "promote", "--target", &pair.target.endpoints()]);
+    promote.args(["mirror", "promote", "--clients-restart", "--target", &pair.target.endpoints()]);
     let said = String::from_utf8(promote.output().unwrap().stdout).unwrap();
     assert!(said.contains("44300 keys that had a lease in the source expire in 60 s"), "{said}");
     let kept = held(&pair.target, "").await;

@@ -5,5 +5,4 @@ metadata:
   name: dc
 spec:
   active: north
-  revisions: Rising
   fence: {mode: Roles}

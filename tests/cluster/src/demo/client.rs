@@ -60,9 +60,10 @@ impl<'a> Client<'a> {
             let (done, end) = channel::<()>();
             let writer = scope.spawn(move || {
                 let mut writes = Writes::default();
+                let first = self.list(ORDERS).map_or(0, |earlier| earlier.len());
                 while end.recv_timeout(PAUSE_BETWEEN_WRITES) == Err(RecvTimeoutError::Timeout) {
                     let number = writes.acknowledged.len() + writes.failed;
-                    let (key, value) = (format!("{ORDERS}{number}"), format!("order-{number}"));
+                    let (key, value) = (format!("{ORDERS}{first}-{number}"), format!("order-{number}"));
                     if self.put(&key, &value).is_ok() {
                         writes.acknowledged.insert(key, value);
                     } else {

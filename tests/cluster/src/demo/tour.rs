@@ -39,6 +39,7 @@ spec:
 "#;
 const IGNORED_KEY: &str = "/shop/cache/page";
 const COPIED_KEY: &str = "/shop/settings";
+const NORTH_IN_BASE64: &str = "bm9ydGg=";
 
 /// A member in the status of an EtcdCluster.
 #[derive(Deserialize)]
@@ -69,7 +70,8 @@ pub(crate) fn show(place: &Place) -> Result<()> {
         print!("\n$ kubectl quorate status shop -n {NAMESPACE}\n{}", place.status("shop")?);
         mirror(place, &shop)
     })?;
-    count(&writes, &shop, &standby)
+    count(&writes, &shop, &standby)?;
+    switch(place, &shop, &standby)
 }
 
 fn delete_former_namespace(place: &Place) -> Result<()> {
@@ -270,6 +272,27 @@ fn mirror<'a>(place: &'a Place, shop: &Client) -> Result<Client<'a>> {
         &format!("{IGNORED_KEY} and {COPIED_KEY} are written to shop; standby has only {COPIED_KEY}"),
     );
     Ok(standby)
+}
+
+fn switch(place: &Place, shop: &Client, standby: &Client) -> Result<()> {
+    println!("\n== Switch the sites with one edit, while the client writes");
+    let (begun, writes) = shop.write_during(|| {
+        let begun = apply(place, &MIRROR.replace("active: south", "active: north"))?;
+        retry(|| {
+            let secret = place.get(&["-n", NAMESPACE, "secret", "shop-to-standby-active"])?;
+            ensure!(text(&secret, "/data/site")? == NORTH_IN_BASE64, "north is not active yet");
+            Ok(begun)
+        })
+    })?;
+    report(begun, "the Secret shop-to-standby-active has the endpoints and the certificate of standby");
+    retry(|| standby.put(COPIED_KEY, "2"))?;
+    ensure!(shop.put(COPIED_KEY, "3").is_err(), "shop still takes writes");
+    report(begun, "standby takes writes, and shop refuses them");
+    let (acknowledged, found) =
+        (writes.acknowledged.len(), writes.count_in(&retry(|| standby.list(ORDERS))?));
+    println!("  {found} of the {acknowledged} writes that shop acknowledged meanwhile are in standby");
+    ensure!(found == acknowledged, "the switchover has lost acknowledged writes");
+    Ok(())
 }
 
 fn count(writes: &Writes, shop: &Client, standby: &Client) -> Result<()> {
