@@ -109,14 +109,12 @@ struct Write {
     revision: i64,
 }
 
-/// Waits for a random moment of the switchover, and then puts or deletes one of the keys.
-async fn write_at_random(client: &mut Client, keys: &Values, round: usize) -> Write {
+/// Waits for the switchover and a random time below `longest`, and then puts or deletes one of the keys.
+async fn write_at_random(client: &mut Client, keys: &Values, round: usize, longest: Duration) -> Write {
     let attempt = MirrorId::new("default").unwrap().key("switch");
     let mut watch = client.watch(attempt, None).await.unwrap();
     while watch.message().await.unwrap().unwrap().events().is_empty() {}
-    // A switchover takes between some tens and some hundreds of milliseconds.
-    let longest = 1 << rand::random_range(5..10);
-    pass(Duration::from_millis(rand::random_range(0..longest))).await;
+    pass(longest.mul_f64(rand::random())).await;
     let key = keys.keys().nth(rand::random_range(0..keys.len())).unwrap().clone();
     let value = rand::random::<bool>().then(|| format!("third client {round}").into_bytes());
     // The token is void if permissions have just changed.
@@ -144,13 +142,15 @@ async fn no_switchover_loses_a_value_while_a_third_client_writes_to_the_follower
     let agent = Mirror::by_file(&file.path());
     let mut sites = [("a", &pair.source), ("b", &pair.target)];
     let mut outcomes = BTreeMap::<&str, usize>::new();
+    // Follows the outcomes, so that the writes fall around the promotion on a machine of any speed.
+    let mut longest = Duration::from_millis(500);
     for round in 0..if full() { 50 } else { 5 } {
         let [(from, old), (to, new)] = sites;
         until_it_says(&agent, "that it follows", follows(from)).await;
         alike(old, "/k/", new, "/k/").await;
         let before = values(old).await;
         let mut client = new.etcd.client().await;
-        let (write, ()) = tokio::join!(write_at_random(&mut client, &before, round), async {
+        let (write, ()) = tokio::join!(write_at_random(&mut client, &before, round, longest), async {
             pass(Duration::from_millis(100)).await;
             file.change(|config| to.clone_into(&mut config.active));
         });
@@ -170,8 +170,10 @@ async fn no_switchover_loses_a_value_while_a_third_client_writes_to_the_follower
                 before.keys().filter(|key| after.get(*key) != before.get(*key)).collect();
             assert_eq!(changed, BTreeSet::from([&write.key]));
             *outcomes.entry("equal").or_default() += 1;
+            longest /= 2;
             continue;
         }
+        longest = longest * 3 / 2;
         // A write just before the promotion leaves a plan at the old site instead.
         let said = until_it_says(&agent, "what is wrong", |said| said.problem.is_some()).await;
         let message = said.problem.unwrap().message;
