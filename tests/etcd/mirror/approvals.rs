@@ -30,6 +30,29 @@ async fn until_untroubled(agent: &Mirror, file: &File) -> AgentStatus {
     until_it_says(agent, "that all is well", is_untroubled).await
 }
 
+/// The sites are swapped, and the target has more keys than one page.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn prune_does_not_empty_the_target_of_an_empty_source() {
+    let pair = Pair::of("3.6").await;
+    let Pair { source, target } = &pair;
+    target.etcd.fill("/k/", 1200, 10).await;
+    let revisions = async || (source.etcd.head().await, target.etcd.head().await);
+    let before = revisions().await;
+    let mut file = File::of(&pair);
+    file.change(|config| config.prune = true);
+    let agent = Mirror::by_file(&file.path());
+    let has_decided = |said: &AgentStatus| said.plan.is_some() || said.phase == AgentPhase::Streaming;
+    let said = until_it_says(&agent, "what it does", has_decided).await;
+    assert_eq!(problem(&said), Some(ProblemReason::PruneRefused));
+    let refused = ended(source, target, &["--once", "--prune"]).await;
+    assert_eq!(refused.code, Some(12), "{}", refused.said);
+    assert_eq!(revisions().await, before, "neither site has a single write");
+
+    file.change(|config| config.requests.resync = said.plan.map(|plan| plan.hash));
+    until_untroubled(&agent, &file).await;
+    assert_eq!(held(target, "/k/").await.len(), 0);
+}
+
 /// The sites are swapped: the live etcd is the target, and has only deleted keys.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_first_sync_brings_no_deleted_key_back() {

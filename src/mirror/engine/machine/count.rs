@@ -198,6 +198,10 @@ impl Machine {
                 let former = self.owned.whole_configs().last().cloned();
                 self.stop(Stop::TargetDiffers { plan, former });
             }
+            // `prune` does not cover an empty source: the sites are probably swapped.
+            CountReason::AddedKeys if plan.deletes > 0 && !self.has_counted_source_keys(&plan) => {
+                self.stop(Stop::PruneGuard { deleted, plan });
+            }
             CountReason::FindAddedKeys | CountReason::AddedKeys => self.clear(None, EDITED),
             CountReason::SourceChanged(stored, seen) => self.stop(Stop::SourceChanged { stored, seen, plan }),
             CountReason::Halted(Halt::SourceRewound(what)) => self.stop(Stop::SourceRewound { what, plan }),
@@ -210,6 +214,11 @@ impl Machine {
         let source = self.sample.as_ref().map_or(0, |sample| sample.identity.cluster.0);
         let counter = if self.count.is_of_added_keys { 0 } else { self.counter() };
         self.count.tally.plan(&format!("{source} {counter} {}", to_json(&self.config)))
+    }
+
+    /// Whether the count has found a mirrored key in the source.
+    fn has_counted_source_keys(&self, plan: &WaitingPlan) -> bool {
+        self.counts.equal + plan.adds + plan.overwrites > 0
     }
 
     /// Whether the standing approvals cover a plan for added keys.
