@@ -488,6 +488,10 @@ mod tests {
               What now    Nothing.
         "#]]
         .assert_eq(&format_facts("host:8080", &served(streaming.clone()).await.unwrap(), None));
+        let mut written_to = streaming.clone();
+        written_to["problem"] = json!({"reason": "ForeignWrites", "message": "Why."});
+        let facts = format_facts("host:8080", &served(written_to).await.unwrap(), None);
+        assert!(!facts.contains("found nothing"), "{facts}");
         let stopped =
             |reason: &str| json!({"phase": "Stopped", "problem": {"reason": reason, "message": "Why."}});
         for (answer, exit) in [

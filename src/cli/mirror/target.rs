@@ -109,7 +109,10 @@ async fn print_lost(access: &Access, id: &MirrorId) -> anyhow::Result<Exit> {
     let (list, saved) = discarded::read(access, id).await?;
     match &list {
         Some(lost) => terminal::print(&format_keys(lost))?,
-        None => terminal::print("there is no list: no site has come back since this one was promoted\n")?,
+        None if saved.is_empty() => {
+            terminal::print("there is no list: no site has come back since this one was promoted\n")?;
+        }
+        None => {}
     }
     for SavedValue { key, revision, value } in &saved {
         terminal::print(&format!("saved {} (revision {revision}) = {}\n", shown(key), shown(value)))?;

@@ -90,6 +90,14 @@ fn switchover_condition(agent: &AgentStatus) -> Option<Statement> {
     if let Some(waiting) = waiting_plan_condition(agent) {
         return Some(waiting);
     }
+    let refusal = match &agent.problem {
+        Some(problem) => Some(api_reason(problem.reason)),
+        None => mismatch_condition(agent).map(|mismatch| mismatch.reason),
+    };
+    if let Some(reason) = refusal {
+        let message = format!("A switchover would not succeed now: {reason}.");
+        return Some(new_statement(SWITCHOVER_READY, false, reason, message));
+    }
     let message = "The last check found nothing that would refuse a switchover.".to_owned();
     Some(checked_by_agent(
         agent.readiness.as_ref()?,
