@@ -467,19 +467,26 @@ impl<'a> Session<'a> {
     fn check_denials(&mut self) -> Option<Stop> {
         let denial_limit = self.denial_limit?;
         let report = self.shared_report.read();
+        let (source, target) = (("source", "READ"), ("target", "READWRITE"));
         let troubles = [
-            ("source", &report.source_problem),
-            ("target", &report.target_problem),
-            ("target", &report.target_refusal),
+            (source, &report.source_problem),
+            (target, &report.target_problem),
+            (target, &report.target_refusal),
         ];
         let troubles = troubles.into_iter().filter_map(|(side, trouble)| Some((side, trouble.as_ref()?)));
         let mut troubles = troubles.peekable();
         if troubles.peek().is_none() {
             self.denied_since = None;
         }
-        let (side, Trouble { text, denial, .. }) = troubles.find(|(_, trouble)| trouble.denial.is_some())?;
+        let ((side, permission), Trouble { text, denial, .. }) =
+            troubles.find(|(_, trouble)| trouble.denial.is_some())?;
+        let remedy = if *denial == Some(Denial::Permission) {
+            format!(". Grant the mirror's user {permission} there, on the mapped prefixes and on /__quorate/")
+        } else {
+            String::new()
+        };
         let denied = self.denied_since.get_or_insert_with(Instant::now);
-        (denied.elapsed() >= denial_limit).then(|| Stop::Denied(format!("{side}: {text}"), *denial))
+        (denied.elapsed() >= denial_limit).then(|| Stop::Denied(format!("{side}: {text}{remedy}"), *denial))
     }
 
     fn execute(&mut self, command: Command) -> Option<Stop> {

@@ -167,7 +167,7 @@ fn mismatch_problem(
 fn describe_loss(lost: &Lost, source: &str) -> String {
     let keys = if lost.put_count == 1 { "key" } else { "keys" };
     format!(
-        "{} loses its values of {} {keys}{}; quorate mirror lost --target URL shows the list, which is stored at {source}",
+        "{} loses its values of {} {keys}{}; the list is stored at {source}: give quorate mirror lost that EtcdCluster's name, or --target URL",
         lost.site,
         lost.put_count,
         first_names(lost)

@@ -230,7 +230,7 @@ fn describe_lost(lost: &Lost, to: &str) -> String {
         if *since == 0 { "; it is not known what was copied, so all differences are listed" } else { "" };
     format!(
         "{put_count} keys were put at {site} that {to} never got, and {delete_count} were deleted there or exist only at {to}{named}; the values that \
-         they replaced are unknown{scan}. quorate mirror lost --target URL shows the list, which is stored at {to}"
+         they replaced are unknown{scan}. The list is stored at {to}: give quorate mirror lost that EtcdCluster's name, or --target URL"
     )
 }
 

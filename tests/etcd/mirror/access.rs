@@ -222,6 +222,23 @@ async fn a_run_that_is_to_end_says_what_was_denied() {
     println!("{}", refused.said);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_user_who_may_write_only_the_prefix_is_told_what_to_grant() {
+    let mut pair = Pair::of("3.6").await;
+    pair.source.etcd.fill("/a/k", 10, 10).await;
+    let write = |prefix: &str| Permission::read_write(prefix).with_prefix();
+    let password = user(&mut pair.target.etcd, vec![write("/a/")]).await;
+    let file = format!("--target-password-file={}", password.path().display());
+    let flags = ["--once", "--prefix=/a/", "--target-user=mirror", &file];
+    let refused = ended(&pair.source, &pair.target, &flags).await;
+    assert_eq!(refused.code, Some(18), "{}", refused.said);
+    let advice = "READWRITE there, on the mapped prefixes and on /__quorate/";
+    assert!(refused.said.contains(advice), "{}", refused.said);
+    pair.target.client().await.role_grant_permission("mirror", write("/__quorate/")).await.unwrap();
+    let copied = ended(&pair.source, &pair.target, &flags).await;
+    assert_eq!(copied.code, Some(0), "{}", copied.said);
+}
+
 /// Whatever stands between may end every connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_run_that_is_to_end_does_so_if_nothing_comes_through() {
