@@ -2,8 +2,8 @@ apiVersion: v2
 name: quorate-cluster
 description: One etcd cluster with its users and backups, for a Kubernetes that runs Quorate's operator
 type: application
-version: 0.4.0
-appVersion: v0.4.0
+version: 0.5.0
+appVersion: v0.5.0
 kubeVersion: ">=1.30.0-0"
 home: https://github.com/quorate/quorate
 sources:

@@ -279,8 +279,8 @@ reasons! {
     PruneRefused,
     /// A switchover was requested, but nothing stops the writers of the old site.
     FenceMissing,
-/// A switchover was requested in which the revision cannot rise, and nobody has confirmed that all clients restart.
-RestartUnconfirmed,
+    /// A switchover was requested in which the revision cannot rise, and nobody has confirmed that all clients restart.
+    RestartUnconfirmed,
     /// The writers of the old site cannot be stopped as `spec.fence` says.
     FenceRefused,
     /// A step of a switchover has failed, and the old site stays active.

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use etcd_client::GetOptions;
+use etcd_client::{GetOptions, Txn, TxnOp};
 use serde_json::{Value, json};
 
 use crate::diagnosis::report;
@@ -85,7 +85,7 @@ async fn the_guide_keeps_the_values_after_a_refused_rollback(story: &Story) {
 
 fn command_of_the_guide(beginning: &str, values_file: &str) -> String {
     let command = manual::command("docs/guides/upgrade.md", beginning);
-    format!("command {}", command.replace("v0.3.0", "previous").replace("values.yaml", values_file))
+    format!("command {}", command.replace("v0.4.0", "previous").replace("values.yaml", values_file))
 }
 
 /// No operator runs here, so the story writes the status, at which the apiserver prunes unknown fields.
@@ -152,10 +152,10 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
     install(story, &released("previous"), "image.tag=previous").await;
     let access =
         json!({"gateway": "OwnPort", "namespaces": [{"name": story.namespace, "prefixes": ["/app/"]}]});
-    story.create(json!({"auth": {"enabled": true}, "access": access})).await;
+    story.create(json!({"version": "3.6.16", "auth": {"enabled": true}, "access": access})).await;
     users::apply(story, story, "app", json!({"permissions": [{"prefix": "/app/"}]})).await;
     users::until(story, "app", "Healthy").await;
-    let set_up = "kubectl apply -f deploy/examples/mirror-to-standby.yaml
+    let set_up = "grep -v ignore: deploy/examples/mirror-to-standby.yaml | kubectl apply -f -
         sed 's/continuous: false/continuous: true/' deploy/examples/backup.yaml | kubectl apply -f -
         kubectl wait ec/standby --for=condition=AllMembersHealthy --timeout=5m";
     shell(story, set_up).await;
@@ -175,6 +175,7 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
     let is_unharmed_with = async |tag: &str| {
         works_with(story, tag).await;
         assert_eq!(lasting_state(story).await, before, "with {tag}");
+        assert!(may_write(story, "standby").await, "with {tag} the target's clients are locked out");
     };
     let roll_back = command_of_the_guide("helm upgrade", "/dev/null");
     let changes = async {
@@ -226,9 +227,31 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
             users::root(story, cluster).await.unwrap().get("/app/", Some(acknowledged)).await.unwrap();
         assert_eq!(found.count(), written.get(), "in {cluster}");
     }
+    install(story, "deploy", "image.tag=").await;
+    works_with(story, CURRENT).await;
+    the_upgraded_mirror_switches_as_the_guide_says(story).await;
     measured(&format!(
         "two upgrades, a rollback and a refused one of Quorate: no restart, and none of {without_failure} writes failed"
     ));
+}
+
+/// Whether the cluster's client Secret may write a mirrored key. etcd also checks the branch that it does not take.
+async fn may_write(story: &Story, cluster: &str) -> bool {
+    let fields = users::secret(story, &format!("{cluster}-client")).await.unwrap();
+    let mut etcd = users::client(story, cluster, &fields).await.unwrap();
+    etcd.txn(Txn::new().or_else([TxnOp::put("/app/never", "", None)])).await.is_ok()
+}
+
+/// The previous CRD has stored `revisions: Independent`.
+async fn the_upgraded_mirror_switches_as_the_guide_says(story: &Story) {
+    let refused = r#"kubectl patch em dc --type=merge -p '{"spec": {"active": "north"}}'
+        kubectl wait em/dc --for=jsonpath='{.status.conditions[?(@.type=="Stalled")].reason}'=RestartUnconfirmed --timeout=2m"#;
+    shell(story, refused).await;
+    let switched = r#"kubectl patch em dc --type=merge -p '{"spec": {"revisions": null}}'
+        kubectl wait em/dc --for=jsonpath='{.status.source}'=north --timeout=3m
+        kubectl wait em/dc --for=condition=Ready --timeout=2m"#;
+    shell(story, switched).await;
+    assert!(may_write(story, "standby").await && !may_write(story, "main").await);
 }
 
 /// Waits until the operator, the mirror's agent and the backups run this image, and each has handled something new.
@@ -286,7 +309,7 @@ async fn advised_edit_closes_the_hole(story: &Story, fields: &users::Fields) {
     let read = async || get_with_empty_range_end(story, fields, "/app/000000").await;
     let operator = Operator::find(&story.client).await;
     let alerts = || operator.metrics().keys().any(|series| series.contains(r#"affects_users="true""#));
-    assert!(read().await.iter().any(|key| key.starts_with("/other/")), "the previous default has no hole");
+    assert!(read().await.iter().any(|key| key.starts_with("/other/")), "etcd 3.6.16 has no hole");
     assert!(alerts());
     shell(story, "kubectl wait ec/main --for=condition=AllMembersHealthy --timeout=5m").await;
     let status = shell(story, "quorate status main").await;

@@ -5,6 +5,8 @@ use std::fmt::Write as _;
 
 use expect_test::{Expect, expect};
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
 use quorate::api::EtcdMirror;
 use quorate::api::mirror::EtcdMirrorStatus;
 use quorate::api::reason::Reason;
@@ -394,6 +396,39 @@ fn the_apiservers_defaults_are_no_difference_but_a_manual_edit_is() {
         expect!["[apply Deployment dc-agent]"]
             .assert_eq(&format!("{:?}", decide(&desired, &observed).ensure));
     }
+}
+
+#[test]
+fn the_active_secret_has_the_applications_certificate_and_never_one_that_passes_the_fence() {
+    let published = |more: Value| {
+        let plan = decide(&desired(&more), &ready_to_start());
+        let secret: Secret =
+            serde_json::from_value(manifest(&plan, ObjectKind::Secret, "dc-active").clone()).unwrap();
+        let text = |(name, value): (String, ByteString)| (name, String::from_utf8(value.0).unwrap());
+        secret.data.unwrap().into_iter().map(text).collect::<BTreeMap<_, _>>()
+    };
+    let south = published(json!({}));
+    assert_eq!(
+        south.keys().collect::<Vec<_>>(),
+        ["ca.crt", "endpoints", "host", "port", "site", "tls.crt", "tls.key"]
+    );
+    assert_eq!([&south["site"], &south["endpoints"]], ["south", "https://main.team.svc:2379"]);
+    // The external site has only the agent's own certificate.
+    assert!(!published(json!({"active": "north"})).contains_key("tls.key"));
+    assert!(published(json!({"active": "north", "fence": {"mode": "Manual"}})).contains_key("tls.key"));
+}
+
+#[test]
+fn a_fence_turns_auth_on_only_for_the_whole_keyspace_of_a_cluster_that_allows_it() {
+    let switches_auth = |more: Value, may_get_auth| {
+        let mut observed = ready_to_start();
+        let cluster = Cluster { may_get_auth, ..main_cluster(NAMESPACE) };
+        observed.clusters.insert("south".to_owned(), ClusterSeen::Formed(cluster));
+        file(&decide(&desired(&more), &observed)).sites.map(|site| site.fence_switches_auth)
+    };
+    assert_eq!(switches_auth(json!({}), true), [true, false]);
+    assert_eq!(switches_auth(json!({}), false), [false, false]);
+    assert_eq!(switches_auth(json!({"prefixes": ["/app/"]}), true), [false, false]);
 }
 
 #[test]

@@ -209,7 +209,7 @@ fn a_fence_is_not_repaired_and_a_new_user_does_not_open_it() {
         [grant(kind, Range::prefix("/mirrored/")), grant(PermissionKind::ReadWrite, Range::prefix("/local/"))]
     };
     let (mut store, fenced) =
-        (AuthStore::default(), Fences { mirrored: vec![Range::prefix("/mirrored/a")], ..Fences::default() });
+        (AuthStore::default(), Fences { mirrored: vec![Range::prefix("/mirrored/")], ..Fences::default() });
     converge(&mut store, &both(PermissionKind::ReadWrite), &fenced);
     assert_eq!(store.grants_of[NAME], both(PermissionKind::Read));
     converge(&mut store, &both(PermissionKind::ReadWrite), &Fences::default());
@@ -227,6 +227,23 @@ fn a_fence_is_not_repaired_and_a_new_user_does_not_open_it() {
         converge(&mut store, &both(PermissionKind::ReadWrite), &fences);
         assert_eq!(store.grants_of[NAME], both(kind));
     }
+}
+
+#[test]
+fn a_new_user_behind_a_fence_writes_the_keys_that_are_not_mirrored() {
+    use PermissionKind::{Read, ReadWrite, Write};
+    let between = |key: &str, end: &str| Range { key: key.into(), end: end.into() };
+    let (mut store, wanted) = (AuthStore::default(), [grant(ReadWrite, Range::prefix("/app/"))]);
+    converge(&mut store, &wanted, &Fences { mirrored: vec![Range::prefix("/app/m/")], ..Fences::default() });
+    let fenced = [
+        grant(Read, Range::prefix("/app/")),
+        grant(Write, between("/app/", "/app/m/")),
+        grant(Write, between("/app/m0", "/app0")),
+    ];
+    let found = &store.grants_of[NAME];
+    assert!(found.len() == fenced.len() && fenced.iter().all(|grant| found.contains(grant)), "{found:?}");
+    converge(&mut store, &wanted, &Fences::default());
+    assert_eq!(store.grants_of[NAME], wanted);
 }
 
 #[test]

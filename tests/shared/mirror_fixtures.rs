@@ -54,6 +54,7 @@ pub(crate) fn fields(keys: &[&str]) -> Fields {
 pub(crate) fn main_cluster(namespace: &str) -> Cluster {
     Cluster {
         has_operators_ca: true,
+        may_get_auth: true,
         certificate_failure: None,
         namespace: namespace.to_owned(),
         name: "main".to_owned(),

@@ -11,19 +11,22 @@ use crate::programs::{self, cache, checkout};
 use crate::workspace::Built;
 use crate::{images, progress};
 
-/// The commit of the last release, and its default etcd.
-const PREVIOUS: &str = "9dda8a8";
-const PREVIOUS_ETCD: &str = "v3.6.16";
+/// The commit of the last release.
+const PREVIOUS: &str = "902568d0";
+/// An etcd with a known defect, and a commit that builds it.
+const FLAWED_ETCD: &str = "v3.6.16";
+const WITH_FLAWED_ETCD: &str = "9dda8a8";
 /// A release whose CRDs have fewer fields.
 const WITH_FEWER_FIELDS: &str = "5312979";
 
-/// Returns a directory with the sources of both, in `previous` and `older`, and with the programs of the first.
+/// Returns a directory with the sources of both releases, in `previous` and `older`, the programs of the first, and that etcd.
 pub(crate) fn build() -> Result<PathBuf> {
     programs::once(cache()?.join(format!("programs/released-{PREVIOUS}-{WITH_FEWER_FIELDS}")), |directory| {
         let (source, target) = (directory.join("previous"), directory.join("target"));
         extract(PREVIOUS, &source)?;
         extract(WITH_FEWER_FIELDS, &directory.join("older"))?;
-        programs::build_etcd(&source.join("tests/cluster/programs/etcd-3.6"), directory)?;
+        extract(WITH_FLAWED_ETCD, &directory.join("flawed"))?;
+        programs::build_etcd(&directory.join("flawed/tests/cluster/programs/etcd-3.6"), directory)?;
         for (program, flags) in [("quorate", None), ("quorate-guard", Some("-Ctarget-feature=+crt-static"))] {
             let mut build = cargo();
             build.current_dir(&source).env("CARGO_TARGET_DIR", &target);
@@ -36,13 +39,13 @@ pub(crate) fn build() -> Result<PathBuf> {
     })
 }
 
-/// Quorate's image with the tag `previous`, and its etcd's.
+/// Quorate's image with the tag `previous`, and the flawed etcd's.
 pub(crate) fn images(directory: &Path) -> Result<[PathBuf; 2]> {
     let built = Built { quorate: directory.join("quorate"), guard: directory.join("quorate-guard") };
     // Without optimisation that release overflows the default stack.
     let quorate =
         images::quorate_named("ghcr.io/quorate/quorate:previous", &built, &["RUST_MIN_STACK=33554432"])?;
-    Ok([quorate, images::etcd(directory, PREVIOUS_ETCD)?])
+    Ok([quorate, images::etcd(directory, FLAWED_ETCD)?])
 }
 
 fn extract(commit: &str, directory: &Path) -> Result<()> {
