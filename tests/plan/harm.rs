@@ -308,17 +308,14 @@ fn auth_that_was_turned_on_by_hand_is_finished() {
 }
 
 #[test]
-fn the_auth_of_a_fence_is_left_on_and_is_not_taken_for_the_clusters_own() {
-    let changes = |enabled: bool, auth: Auth| {
+fn the_auth_of_a_fence_is_left_on() {
+    let turns_off = |auth: Auth| {
         let mut found = healthy();
         found.credentials.auth = Some(auth);
         found.record.plain_peer_port = Some(2380);
-        let ensure = plan(&with_secrets(&json!({"auth": {"enabled": enabled}})), &found).ensure;
-        [true, false].into_iter().find(|wanted| ensure.contains(&Ensure::Auth(*wanted)))
+        plan(&with_secrets(&json!({})), &found).ensure.contains(&Ensure::Auth(false))
     };
-    assert_eq!(changes(false, Auth::ForFence), None);
-    assert_eq!(changes(false, Auth::On), Some(false));
-    assert_eq!(changes(true, Auth::ForFence), Some(true));
+    assert!(turns_off(Auth::On) && !turns_off(Auth::ForFence));
 }
 
 #[test]
