@@ -16,6 +16,7 @@ mod failover;
 pub mod file;
 pub(crate) mod handover;
 pub mod ignored;
+mod logins;
 pub mod next_action;
 mod observer;
 mod opening;

@@ -3,7 +3,7 @@
 use quorate_report::mirror::status::WaitingPlan;
 
 use super::resync::{Counts, Differing};
-use crate::store::checkpoint::short_digest;
+use crate::store::json::short_digest;
 use crate::store::saved::MAX_SAVED_BYTES;
 use crate::text::shown;
 

@@ -8,8 +8,9 @@ use super::batch::KeyChange;
 use super::transaction::Op;
 use crate::config::{Config, LeasePolicy};
 use crate::keyspace::{Fate, Keyspace};
-use crate::store::checkpoint::{Area, Checkpoint, Unreadable};
+use crate::store::checkpoint::{Area, Checkpoint};
 use crate::store::configs::Configs;
+use crate::store::json::Unreadable;
 
 /// A key in a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -177,7 +178,7 @@ impl Compared {
 
     fn push(&mut self, key: Vec<u8>, target: Vec<u8>, difference: Difference, in_target: Option<&PageEntry>) {
         let modified = in_target.map_or(0, |entry| entry.modified);
-        let held = in_target.map(|entry| entry.value.clone()).unwrap_or_default();
+        let held = in_target.map_or_default(|entry| entry.value.clone());
         self.differing.push(Differing { key, target, difference, modified, held });
     }
 }

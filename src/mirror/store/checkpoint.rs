@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use quorate_etcd::ClusterId;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use super::configs::{Configs, StoredConfig};
 use super::hex;
+use super::json::{Unreadable, short_digest, to_json};
 use super::ledger::Ledger;
 use super::origin::Origin;
 use crate::config::InitialSyncPolicy;
@@ -290,17 +290,6 @@ pub struct Claim {
     pub origins: Vec<Origin>,
 }
 
-/// A stored value is invalid.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unreadable {
-    /// Not JSON, or not of the expected form.
-    #[error("it cannot be read: {0}")]
-    Form(String),
-    /// The checksum does not match.
-    #[error("the checksum does not match: the value was edited by hand")]
-    Sum,
-}
-
 /// Separates the value from its checksum.
 const SUM_SEPARATOR: &str = ",\"sum\":\"";
 /// Hex digits of the checksum: four bytes are enough to detect edits by hand.
@@ -426,18 +415,6 @@ pub fn parse_claims(value: &[u8]) -> Result<Claims, Unreadable> {
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde gives a reference")]
 fn is_zero(revision: &i64) -> bool {
     *revision == 0
-}
-
-pub(crate) fn to_json(value: &impl Serialize) -> String {
-    // serde_json fails only for maps whose keys are not strings; there are none.
-    serde_json::to_string(value).unwrap_or_default()
-}
-
-/// The first hex digits of SHA-256.
-pub(crate) fn short_digest(text: &str, digits: usize) -> String {
-    let hash = Sha256::digest(text.as_bytes());
-    let bytes = hash.iter().take(digits / 2);
-    bytes.fold(String::new(), |text, byte| text + &format!("{byte:02x}"))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::checkpoint::{Unreadable, short_digest, to_json};
+use super::json::{Unreadable, short_digest, to_json};
 use crate::config::Config;
 
 /// Bytes of JSON up to which a configuration is stored in full.

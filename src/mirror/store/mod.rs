@@ -3,6 +3,7 @@
 pub mod checkpoint;
 pub mod configs;
 pub(crate) mod hex;
+pub mod json;
 pub mod ledger;
 pub(crate) mod loop_detection;
 pub mod origin;

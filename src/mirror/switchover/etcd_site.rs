@@ -3,7 +3,8 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use etcd_client::{Client, Error, GetOptions, StatusResponse, WatchOptions};
+use etcd_client::{Client, Error, GetOptions, ResponseHeader, StatusResponse, WatchOptions};
+use futures::future::try_join_all;
 use futures::{FutureExt, StreamExt};
 use quorate_client::error::EtcdError;
 use quorate_etcd::ClusterId;
@@ -13,7 +14,6 @@ use super::leases::listing::is_unlistable;
 use super::leases::{order, sessions};
 use super::permissions::{self, FenceError, Removed, Writers};
 use super::promote::expire_held_keys;
-use super::revisions::raise_by_puts;
 use super::site::{Head, Keys, Reply, RequestError, Site, WatchAnswers};
 use crate::client::connect::{Access, reach, read_status};
 use crate::client::error::ErrorKind;
@@ -35,6 +35,20 @@ const FRESH_FOR: Duration = Duration::from_secs(1);
 const POLL_DEADLINE: Duration = Duration::from_secs(8);
 /// Deadline for a regular reading on the existing connection. After it, all endpoints are tried.
 const EXISTING_CONNECTION_DEADLINE: Duration = Duration::from_secs(3);
+/// Limit of the puts that are sent at the same time, which etcd writes to its disk together.
+const MAX_CONCURRENT_PUTS: i64 = 128;
+
+/// Raises the revision of a site from `head` to at least `goal`, and returns the new revision.
+async fn raise_by_puts(client: &Client, id: &MirrorId, mut head: i64, goal: i64) -> Result<i64, Error> {
+    while head < goal {
+        let puts = (0..(goal - head).min(MAX_CONCURRENT_PUTS)).map(async |_| {
+            let answer = with_deadline(client.kv_client().put(id.key("pad"), "", None)).await?;
+            Ok::<_, Error>(answer.header().map_or(0, ResponseHeader::revision))
+        });
+        head = try_join_all(puts).await?.into_iter().fold(head + 1, i64::max);
+    }
+    Ok(head)
+}
 
 /// An etcd cluster, as one user reaches it.
 pub struct EtcdSite {
@@ -220,7 +234,7 @@ impl Site for EtcdSite {
     /// A request for the alarms would go through etcd's log.
     fn alarms(&self) -> Reply<'_, Vec<String>> {
         self.send_within(DEADLINE, async |client| {
-            Ok(read_status(&client).await?.map(|status| status.errors().to_vec()).unwrap_or_default())
+            Ok(read_status(&client).await?.map_or_default(|status| status.errors().to_vec()))
         })
     }
 

@@ -19,7 +19,7 @@ pub use quorate_etcd::users::{Grant, PermissionKind, Range};
 use serde::{Deserialize, Serialize};
 
 use crate::keyspace::{Keyspace, OWN_KEYS, Side, Span};
-use crate::store::checkpoint::Unreadable;
+use crate::store::json::Unreadable;
 use crate::text::{read, shown};
 
 /// The role with all permissions.
@@ -196,7 +196,7 @@ impl Book {
     /// The permissions that a fence removes from the named roles.
     pub(crate) fn to_take(&self, fenced: &Fenced) -> Vec<RevokedPermission> {
         let of = |role: &String| {
-            let grants = self.roles.get(role).map(Vec::as_slice).unwrap_or_default();
+            let grants = self.roles.get(role).map_or_default(Vec::as_slice);
             let taken = |grant: &Grant| RevokedPermission {
                 role: role.clone(),
                 kind: grant.kind,
@@ -264,7 +264,7 @@ impl Book {
         });
         others.into_iter().find_map(|(user, roles)| {
             let writes = |role: &&String| {
-                let grants = self.roles.get(*role).map(Vec::as_slice).unwrap_or_default();
+                let grants = self.roles.get(*role).map_or_default(Vec::as_slice);
                 !except.contains(role) && grants.iter().any(|grant| can_write(grant, fenced.spans))
             };
             roles.iter().find(writes).map(|role| (user.as_str(), role.as_str()))

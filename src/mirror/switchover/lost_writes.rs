@@ -15,7 +15,8 @@ use crate::config::{Config, LeasePolicy};
 use crate::engine::plan::SavedSize;
 use crate::engine::resync::{Counts, PageEntry};
 use crate::keyspace::{Fate, Keyspace};
-use crate::store::checkpoint::{Position, Unreadable};
+use crate::store::checkpoint::Position;
+use crate::store::json::Unreadable;
 use crate::text::shown;
 
 /// Number of keys whose names are stored.

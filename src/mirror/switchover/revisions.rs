@@ -9,8 +9,7 @@
 //!
 //! The follower's revision is raised by empty puts of the key `pad`, most of them while the mirror copies.
 
-use etcd_client::{Client, Error, ResponseHeader};
-use futures::future::try_join_all;
+use etcd_client::{Client, Error};
 use quorate_client::error::EtcdError;
 pub use quorate_report::mirror::LARGEST_GAP;
 
@@ -26,25 +25,6 @@ use crate::store::checkpoint::{Checkpoint, Opening, SiteRecord, SiteRole};
 pub const MARGIN: i64 = 5_000;
 /// Revisions in a message are rounded down to a multiple of this, so that the message does not change with every write.
 const MESSAGE_ROUNDING: i64 = 50_000;
-/// Limit of the puts that are sent at the same time, which etcd writes to its disk together.
-const MAX_CONCURRENT_PUTS: i64 = 128;
-
-/// Raises the revision of a site from `head` to at least `goal`, and returns the new revision.
-pub(super) async fn raise_by_puts(
-    client: &Client,
-    id: &MirrorId,
-    mut head: i64,
-    goal: i64,
-) -> Result<i64, Error> {
-    while head < goal {
-        let puts = (0..(goal - head).min(MAX_CONCURRENT_PUTS)).map(async |_| {
-            let answer = with_deadline(client.kv_client().put(id.key("pad"), "", None)).await?;
-            Ok::<_, Error>(answer.header().map_or(0, ResponseHeader::revision))
-        });
-        head = try_join_all(puts).await?.into_iter().fold(head + 1, i64::max);
-    }
-    Ok(head)
-}
 
 /// Raises the revision of a site to at least `goal`, and compacts all of its history.
 pub(crate) async fn raise_and_compact(site: &dyn Site, head: i64, goal: i64) -> Result<(), RequestError> {

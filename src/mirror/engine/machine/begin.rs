@@ -3,7 +3,7 @@
 use quorate_etcd::ClusterId;
 
 use super::count::EDITED;
-use super::records::Record;
+use super::state::Record;
 use super::{
     Command, CountReason, Link, Machine, Mode, OwnKeys, SeenSite, SourceSample, Stage, Stop, TargetRequest,
 };
@@ -14,9 +14,9 @@ use crate::engine::transaction::{Guard, Lease, Node, OwnKey, Transaction, TxnAns
 use crate::stop::SiteConflict;
 use crate::store::checkpoint::{
     Area, Checkpoint, FIRST_TERM, Owner, Position, Role, Scan, SiteRecord, SiteRole, SourceIdentity,
-    Unreadable,
 };
 use crate::store::configs::{Configs, StoredConfig};
+use crate::store::json::Unreadable;
 use crate::store::ledger::{Approval, Covers, FormerConfig, Halt, Ledger};
 use crate::text::shown;
 

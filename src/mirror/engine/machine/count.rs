@@ -12,42 +12,15 @@ use quorate_report::mirror::status::WaitingPlan;
 
 use super::pages::Bound;
 use super::source::{EMPTY_REVISION, baseline_of, source_mismatch};
-use super::{Baseline, CountReason, Machine, Mode, SourceSample, Stage, Stop};
-use crate::engine::plan::{Tally, is_hash, saves_values};
+use super::state::{Baseline, Clearance, Count};
+use super::{CountReason, Machine, Mode, SourceSample, Stage, Stop};
+use crate::engine::plan::{is_hash, saves_values};
 use crate::engine::resync::{Counts, Difference, Differing, PageEntry};
 use crate::keyspace::Fate;
-use crate::store::checkpoint::{Position, Scan, to_json};
+use crate::store::checkpoint::{Position, Scan};
+use crate::store::json::to_json;
 use crate::store::ledger::{Approval, Covers, Halt, Ledger};
 use crate::text::shown;
-
-/// A count that is running.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Count {
-    /// Whether only the keys count that do not belong to the mirror yet.
-    is_of_added_keys: bool,
-    tally: Tally,
-    /// The newest change of the target's keys that count; 0 if there is none.
-    newest_change: i64,
-    /// A revision of the target from before the first page.
-    target_revision: i64,
-    /// The source before the first page.
-    source: Option<Baseline>,
-    /// A key that shows that the source has lost history.
-    contradicting_key: Option<Vec<u8>>,
-}
-
-/// The result of a count after which a scan may begin.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Clearance {
-    /// Later changes of the target were not counted.
-    pub(super) target_revision: i64,
-    /// The source that was counted.
-    source: Option<Baseline>,
-    /// The approval, if one was needed. It names no scan yet.
-    pub(super) approval: Option<Approval>,
-    /// Why the scan is made.
-    pub(super) why: &'static str,
-}
 
 impl Machine {
     /// Why both sides must be compared before anything is written.

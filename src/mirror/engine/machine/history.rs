@@ -3,6 +3,7 @@
 //! A source that was rolled back and written again has counters as high as before. So each watch begins at the last change that
 //! was copied. That change must come again, and no other mirrored change before the known revision.
 
+use super::state::HistoryCheck;
 use super::{Machine, Response};
 use crate::engine::batch::Revision;
 use crate::keyspace::Fate;
@@ -11,18 +12,6 @@ use crate::text::shown;
 
 /// Limit of the revisions that are read again. Writers of the source wait while etcd reads them.
 const MAX_REPLAYED_REVISIONS: i64 = 10_000;
-
-/// The check of one watch.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct HistoryCheck {
-    last: LastChange,
-    /// The first revision of the watch.
-    pub(super) from: i64,
-    /// The revision up to which the mirror knows all changes.
-    known: i64,
-    /// Whether the watch includes the last change, and has not sent it yet.
-    awaits_last: bool,
-}
 
 /// The last change of a revision.
 pub(super) fn last_change_of(revision: &Revision) -> Option<LastChange> {

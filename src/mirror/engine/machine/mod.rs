@@ -26,6 +26,7 @@ mod records;
 mod review;
 mod scan;
 mod source;
+mod state;
 mod stream;
 mod target;
 
@@ -37,6 +38,7 @@ pub use leases::{LeaseAnswer, LeaseRequest};
 use quorate_etcd::ClusterId;
 use quorate_report::mirror::status::WaitingPlan;
 
+use self::state::{Baseline, Clearance, Count, HistoryCheck, Record, Review};
 use super::assembler::{Assembler, Canceled, Response};
 use super::batch::Revision;
 use super::resync::{Counts, Owned, Page};
@@ -44,10 +46,9 @@ use super::transaction::{OwnKey, Transaction, TxnAnswer};
 use crate::config::{Config, InitialSyncPolicy, Limits, MirrorId};
 use crate::keyspace::{Keyspace, Side, Span};
 use crate::stop::Stop;
-use crate::store::checkpoint::{
-    Checkpoint, Claims, Owner, Position, Role, SiteRecord, SourceIdentity, Unreadable,
-};
+use crate::store::checkpoint::{Checkpoint, Claims, Owner, Position, Role, SiteRecord, SourceIdentity};
 use crate::store::configs::{Configs, StoredConfig};
+use crate::store::json::Unreadable;
 use crate::store::ledger::{Halt, Ledger};
 
 /// Settings of one run.
@@ -275,7 +276,7 @@ pub enum SeenSite {
 enum TargetRequest {
     ReadOwnKeys,
     TakeOver,
-    WriteRecord { record: records::Record, bytes: usize },
+    WriteRecord { record: Record, bytes: usize },
     WriteData,
     CountKeys,
     GrantHoldingLease,
@@ -321,13 +322,6 @@ enum Link {
     Up,
     /// A watch runs on the connection.
     Watching,
-}
-
-/// What was known about the source when a sample was requested. A lower sample means that the source was restored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Baseline {
-    head: i64,
-    identity: Option<SourceIdentity>,
 }
 
 /// The transaction with data that has been sent, and whose outcome is not known yet.
@@ -393,19 +387,19 @@ pub struct Machine {
     is_owner: bool,
     configs: Configs,
     ledger: Ledger,
-    due_records: BTreeSet<records::Record>,
+    due_records: BTreeSet<Record>,
     /// What belonged to the mirror when this run took over.
     owned: Owned,
     /// Whether the current scan has keys beside `owned`.
     has_added_keys: bool,
     /// Whether the current scan repeats one during which another client wrote.
     is_repeated_scan: bool,
-    count: count::Count,
-    clearance: Option<count::Clearance>,
-    review: review::Review,
+    count: Count,
+    clearance: Option<Clearance>,
+    review: Review,
     /// Plans of the ledger up to this revision of the target were carried out in this run.
     approved_through: i64,
-    history_check: Option<history::HistoryCheck>,
+    history_check: Option<HistoryCheck>,
     /// The source's history begins at this revision, as the last watch has shown; 0 if that is unknown.
     source_compacted: i64,
     /// The source has compacted history that is needed.
@@ -581,9 +575,9 @@ impl Machine {
             owned: Owned::default(),
             has_added_keys: false,
             is_repeated_scan: false,
-            count: count::Count::default(),
+            count: Count::default(),
             clearance: None,
-            review: review::Review::default(),
+            review: Review::default(),
             approved_through: 0,
             history_check: None,
             source_compacted: 0,

@@ -4,18 +4,11 @@
 //! arrives late changes nothing. No data are written while a record is due.
 
 use super::foreign::RECORD_TICKS;
+use super::state::Record;
 use super::{Command, Machine, TargetRequest};
 use crate::config::claims_key;
 use crate::engine::transaction::{Guard, Lease, Node, OwnKey, Transaction, TxnAnswer};
 use crate::store::ledger::Ledger;
-
-/// One of these keys, in the order in which they are written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Record {
-    Claims,
-    Configs,
-    Ledger,
-}
 
 impl Machine {
     /// Replaces the ledger, and has it written if it differs.

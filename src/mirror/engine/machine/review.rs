@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 
 use super::pages::{Bound, PendingOp};
+use super::state::Review;
 use super::{CountReason, Machine};
 use crate::config::allowed_deletes;
 use crate::engine::plan::{Tally, saves_values};
@@ -14,36 +15,8 @@ use crate::engine::resync::{Difference, Differing, PageEntry};
 use crate::engine::transaction::{Lease, Op};
 use crate::keyspace::{Fate, Keyspace};
 use crate::store::checkpoint::{LastChange, Position, Scan};
-use crate::store::ledger::{Approval, Covers, Halt, Ledger, PinnedPlan, RevisionSet};
+use crate::store::ledger::{Approval, Covers, Halt, Ledger, PinnedPlan};
 use crate::store::saved;
-
-/// What a scan has found so far.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Review {
-    /// A revision of the target from before the first page.
-    began_at: i64,
-    /// Other clients' keys that stay.
-    disputed: Tally,
-    leftovers: Tally,
-    /// Revisions of other clients' keys that stay.
-    foreign: RevisionSet,
-    /// How far the tallies go. A page is read again if a condition fails.
-    tallied: Option<Bound>,
-    /// The former configurations of the ledger, each with its last revision.
-    former: Vec<(Keyspace, i64)>,
-    /// The newest put among the source's keys.
-    pub(super) newest_put: LastChange,
-}
-
-impl Review {
-    fn has_tallied(&self, source_key: &[u8]) -> bool {
-        match &self.tallied {
-            None => false,
-            Some(Bound::Key(bound)) => source_key < bound.as_slice(),
-            Some(Bound::End) => true,
-        }
-    }
-}
 
 /// One page of both sides after the comparison.
 pub(super) struct ComparedPage<'a> {

@@ -5,10 +5,10 @@
 
 use quorate_etcd::error::EtcdError;
 
-use super::records::Record;
+use super::state::{Baseline, Record};
 use super::{
-    Assembler, Baseline, Canceled, Command, CountReason, Link, Machine, Response, Revision, SourceSample,
-    Stage, Stop, TargetRequest, Watchers,
+    Assembler, Canceled, Command, CountReason, Link, Machine, Response, Revision, SourceSample, Stage, Stop,
+    TargetRequest, Watchers,
 };
 use crate::client::quirks::progress_is_exact;
 use crate::engine::batch::KeyChange;
@@ -163,7 +163,7 @@ impl Machine {
     /// The user's role may not read the keys between the mapped ranges.
     pub(super) fn on_watch_denied(&mut self) {
         let has_several_mappings = self.keyspace.spans(Side::Source).len() > 1;
-        let version = self.sample.as_ref().map(|sample| sample.version.as_str()).unwrap_or_default();
+        let version = self.sample.as_ref().map_or_default(|sample| sample.version.as_str());
         if has_several_mappings && !progress_is_exact(version) {
             let release = if version.is_empty() { "which reports its status to root only" } else { version };
             return self.stop(Stop::RoleTooNarrow(format!("etcd {release}")));
