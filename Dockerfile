@@ -1,5 +1,5 @@
 # The image of operator, guard and command line. The test cluster builds the same image without Docker.
-ARG RUST_IMAGE=docker.io/library/rust:1.95-bookworm
+ARG RUST_IMAGE=docker.io/library/rust:1.100-bookworm
 FROM $RUST_IMAGE AS build
 WORKDIR /source
 COPY . .

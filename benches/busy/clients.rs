@@ -124,7 +124,7 @@ async fn renew(etcd: &mut Etcd, lease: i64) -> Result<(), etcd_client::Error> {
 }
 
 async fn use_apiserver(apiserver: &Apiserver, seen: &RefCell<Seen>) {
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         let begun = Instant::now();
         let answer = timeout(LONGEST_WRITE, apiserver.write(number)).await;
         if let Ok(Err(error)) = &answer {

@@ -52,8 +52,13 @@ impl Members {
         let certificates = |name: &str| CertificateDer::pem_slice_iter(file(name)).map(Result::unwrap);
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates("client-ca.crt"));
-        let mut tls = ServerConfig::builder()
-            .with_client_cert_verifier(WebPkiClientVerifier::builder(roots.into()).build().unwrap())
+        let provider = Arc::new(quorate_client::credentials::tls_provider());
+        let mut tls = ServerConfig::builder_with_provider(provider.clone())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_client_cert_verifier(
+                WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build().unwrap(),
+            )
             .with_single_cert(
                 certificates("server.crt").collect(),
                 PrivateKeyDer::from_pem_slice(file("server.key")).unwrap(),

@@ -70,7 +70,7 @@ impl fmt::Display for RepairCause {
 
 impl fmt::Display for Repair {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
-        let node = self.node.as_ref().map(|node| format!(" on the node {node}")).unwrap_or_default();
+        let node = self.node.as_ref().map_or_default(|node| format!(" on the node {node}"));
         write!(formatter, "{}{node} ({})", self.member, self.cause)
     }
 }

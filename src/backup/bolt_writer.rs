@@ -181,7 +181,7 @@ impl BucketWriter<'_> {
     fn write_leaf(&mut self) -> io::Result<()> {
         let elements = std::mem::take(&mut self.elements);
         let number = self.writer.add(&elements, LEAF)?;
-        let first = elements.all.into_iter().next().map(|(_, key, _)| key).unwrap_or_default();
+        let first = elements.all.into_iter().next().map_or_default(|(_, key, _)| key);
         self.leaves.push((first, number));
         Ok(())
     }

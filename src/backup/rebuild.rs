@@ -151,7 +151,7 @@ impl<'a> Rebuild<'a> {
     /// Writes all buckets but that of the keys.
     fn write_metadata(&self, writer: &mut Writer, edits: &Edits) -> Result<(), RebuildError> {
         let Snapshot { database, metadata, .. } = self.base;
-        let mut new: Entries = edits.auth.as_ref().map(|auth| metadata.entries_for(auth)).unwrap_or_default();
+        let mut new: Entries = edits.auth.as_ref().map_or_default(|auth| metadata.entries_for(auth));
         let compacted = COMPACTED.map(|key| (key.to_vec(), record_name((self.revision, 0), false)));
         new.insert(META, compacted.into());
         let lease = |(&id, &seconds): (&i64, &i64)| {

@@ -38,7 +38,7 @@ impl Series {
 
     /// The part of a name that names the schedule, `.by-SCHEDULE`; empty without a schedule.
     pub(crate) fn by(&self) -> String {
-        self.schedule.as_ref().map(|schedule| format!("{BY}{schedule}")).unwrap_or_default()
+        self.schedule.as_ref().map_or_default(|schedule| format!("{BY}{schedule}"))
     }
 
     /// The prefix of the names of the series' files.

@@ -52,7 +52,7 @@ pub(crate) async fn read_untyped(host: &Host, name: &str) -> anyhow::Result<Dyna
 /// The metadata that a cluster's objects inherit, as its client Service shows. Empty if the Service cannot be read.
 pub(crate) async fn read_inherited(host: &Host, cluster: &EtcdCluster) -> Inherited {
     let service = host.objects::<Service>().find(&cluster.name_any()).await.unwrap_or_default();
-    service.map(|service| Inherited::shared_by(&cluster.metadata, &service.metadata)).unwrap_or_default()
+    service.map_or_default(|service| Inherited::shared_by(&cluster.metadata, &service.metadata))
 }
 
 /// Reads all clusters of a namespace, or of all namespaces.

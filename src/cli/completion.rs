@@ -58,7 +58,7 @@ fn completion_candidates(mut root: Command, before: &[String], last: &str) -> Ca
             || flag.is_some_and(|flag| flag.get_action().takes_values())
         {
             if words.next().is_none() {
-                return Candidates::Words(flag.map(possible_values).unwrap_or_default());
+                return Candidates::Words(flag.map_or_default(possible_values));
             }
         } else if !word.starts_with('-') {
             positionals += 1;
@@ -84,7 +84,7 @@ fn completion_candidates(mut root: Command, before: &[String], last: &str) -> Ca
     {
         Candidates::Clusters
     } else {
-        Candidates::Words(positional.map(possible_values).unwrap_or_default())
+        Candidates::Words(positional.map_or_default(possible_values))
     }
 }
 

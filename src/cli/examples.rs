@@ -79,7 +79,7 @@ pub(crate) fn add_examples(command: Command, program: &str, path: &str) -> Comma
     });
     let Some((_, examples)) = EXAMPLES.iter().find(|(name, _)| *name == path) else { return command };
     let lines: Vec<String> = examples.iter().map(|example| format!("  {program} {path} {example}")).collect();
-    let rest = command.get_after_help().map(|text| format!("\n\n{text}")).unwrap_or_default();
+    let rest = command.get_after_help().map_or_default(|text| format!("\n\n{text}"));
     command.after_help(format!("Examples:\n{}{rest}", lines.join("\n")))
 }
 

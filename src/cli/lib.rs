@@ -250,7 +250,7 @@ fn exit_for_clap_error(error: &clap::Error) -> Exit {
 
 fn block_on(work: impl Future<Output = anyhow::Result<Exit>>) -> anyhow::Result<Exit> {
     // If the program had two TLS providers, rustls would panic at the first handshake. This selects one.
-    if rustls::crypto::ring::default_provider().install_default().is_err() {
+    if quorate_client::credentials::tls_provider().install_default().is_err() {
         return Err(Problem::Other("a TLS provider was installed before ring".into()).into());
     }
     let runtime = tokio::runtime::Runtime::new().context("could not start the asynchronous runtime")?;

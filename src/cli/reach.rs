@@ -170,7 +170,7 @@ pub(crate) async fn forward_to_members(host: &Host, name: &str) -> anyhow::Resul
     let selector = format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);
     // Without the permission to list Pods the limits stay unknown.
     let pods = pods.send("list", None, pods.api.list(&ListParams::default().labels(&selector))).await;
-    let read_limits = pods.map(|pods| read_limits(&pods)).unwrap_or_default();
+    let read_limits = pods.map_or_default(|pods| read_limits(&pods));
     let dispute = cluster.status.as_ref().and_then(|status| status.dispute.as_ref());
     match last_error {
         Some(_) if addresses.is_empty() && cluster.spec.state == ClusterState::Hibernated => {

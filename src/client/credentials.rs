@@ -41,9 +41,18 @@ pub fn check_identity(certificates: &str, key: &str) -> Result<(), InvalidIdenti
     let chain = CertificateDer::pem_slice_iter(certificates.as_bytes()).collect::<Result<Vec<_>, _>>();
     let chain = chain.map_err(|_| InvalidIdentity::Certificate)?;
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| InvalidIdentity::Key)?;
-    match CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()) {
+    match CertifiedKey::from_der(chain, key, &tls_provider()) {
         Ok(_) => Ok(()),
         Err(rustls::Error::InvalidCertificate(_)) => Err(InvalidIdentity::Certificate),
         Err(_) => Err(InvalidIdentity::Key),
     }
+}
+
+/// The cryptography of all TLS connections.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but the other provider compiles a large C library"
+)]
+pub fn tls_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }

@@ -110,7 +110,7 @@ impl TimeProvider for ClockAhead {
 /// When the certificate that is served at `address` expires, in seconds of the Unix epoch, if that is within `time`. The validity is
 /// checked before the issuer, so this needs neither the CA nor a client certificate, and the handshake never completes.
 pub async fn probe_expiry(address: &Address, time: Duration) -> Result<Option<u64>, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crate::credentials::tls_provider());
     let config = ClientConfig::builder_with_details(provider, Arc::new(ClockAhead(time)))
         .with_safe_default_protocol_versions();
     let config = config
@@ -136,7 +136,7 @@ async fn shake_tls12(address: &Address, identity: &ClientIdentity) -> std::io::R
     let config = client_config(identity, &[&rustls::version::TLS12]).map_err(std::io::Error::other)?;
     let stream = connect_tls(address, config).await?;
     let served = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    Ok(served.map(|leaf| leaf.to_vec()).unwrap_or_default())
+    Ok(served.map_or_default(|leaf| leaf.to_vec()))
 }
 
 pub(crate) async fn connect_tls(
@@ -161,7 +161,7 @@ pub(crate) fn client_config(
         roots.add(authority?)?;
     }
     let chain = CertificateDer::pem_slice_iter(&identity.certificate).collect::<Result<Vec<_>, _>>()?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crate::credentials::tls_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(versions)?
         .with_root_certificates(roots);

@@ -90,7 +90,7 @@ impl Members for Dialled {
                 let mut client = connect_to_member(&member, &self.dialer(identity)).await?;
                 client.member_list().await.map_err(|error| change_error(&error))
             };
-            with_deadline(ask).await.map(|list| to_listed_members(&list)).unwrap_or_default()
+            with_deadline(ask).await.map_or_default(|list| to_listed_members(&list))
         })
     }
 

@@ -131,7 +131,7 @@ impl Config {
         let volume = read_path(lookup, "QUORATE_VOLUME", "/var/lib/etcd");
         check_command(lookup, command, &volume.join(DATA))?;
         let mut command = command.to_vec();
-        let etcd = command.first().map(PathBuf::from).unwrap_or_default();
+        let etcd = command.first().map_or_default(PathBuf::from);
         let programs = Programs::new(&etcd, lookup("PATH").as_deref());
         if let (Some(first), Some(name)) = (command.first_mut(), etcd.file_name()) {
             *first = programs.path(name).into();

@@ -107,7 +107,7 @@ impl Orders {
     }
 
     fn disk_activity(&self) -> DiskActivity {
-        self.stopper.etcd().map(DiskActivity::of_process).unwrap_or_default()
+        self.stopper.etcd().map_or_default(DiskActivity::of_process)
     }
 
     fn stop_etcd(&self) {

@@ -27,7 +27,7 @@ impl Programs {
 
     /// The path of a program; if the image lacks the program, the path beside etcd.
     pub fn path(&self, name: impl AsRef<Path>) -> PathBuf {
-        let beside = || self.directories.first().map(|directory| directory.join(&name)).unwrap_or_default();
+        let beside = || self.directories.first().map_or_default(|directory| directory.join(&name));
         self.find(&name).unwrap_or_else(beside)
     }
 }

@@ -120,7 +120,7 @@ fn copy_data(volume: &Path, tail: &Tail, scratch: &Path) -> io::Result<()> {
 
 /// Runs etcd on the copy. Succeeds if the database had the entry `last` already when etcd started.
 fn run_etcd(config: &Config, scratch: &Path, last: u64) -> io::Result<()> {
-    let mut etcd = Command::new(config.command.first().map(OsString::as_os_str).unwrap_or_default())
+    let mut etcd = Command::new(config.command.first().map_or_default(OsString::as_os_str))
         .args(ISOLATION_FLAGS)
         .args(config.flags(&INHERITED_FLAGS))
         .current_dir(scratch)

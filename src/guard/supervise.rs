@@ -208,8 +208,7 @@ impl<'a> Supervisor<'a> {
     fn run_once(&mut self) -> Result<Ended, Refusal> {
         let begun = Instant::now();
         let mut child = self.spawn().map_err(|error| {
-            let program =
-                self.config.command.first().map(|program| program.to_string_lossy()).unwrap_or_default();
+            let program = self.config.command.first().map_or_default(|program| program.to_string_lossy());
             Refusal::new(Cause::BadConfiguration, format!("could not start {program}: {error}"))
         })?;
         let pid = Pid::from_child(&child);

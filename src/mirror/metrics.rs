@@ -122,7 +122,7 @@ pub(crate) fn text(report: &Report, agent: Option<&AgentStatus>) -> String {
     }
     let mut text = String::new();
     // Writing to a string does not fail.
-    encode(&mut text, &registry).map(|()| text).unwrap_or_default()
+    encode(&mut text, &registry).map_or_default(|()| text)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a gauge is a float, and revisions are far below 2^53")]

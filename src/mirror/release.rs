@@ -2,7 +2,6 @@
 //! mirror can know that a mirror was deleted, so a user starts the removal.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::fmt;
 use std::time::Duration;
 
@@ -102,7 +101,7 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
         })?;
         let keyspace =
             checkpoint.as_ref().and_then(|checkpoint| own.config_of(checkpoint).ok()?.keyspace().ok());
-        let spans = keyspace.map(|keyspace| keyspace.spans(Side::Target)).unwrap_or_default();
+        let spans = keyspace.map_or_default(|keyspace| keyspace.spans(Side::Target));
         let mut expected_owner = owner.as_ref().map(|owner| owner.value.clone());
         // No mirror continues from the checkpoint of a promoted target.
         if let Some(checkpoint) = checkpoint
@@ -201,7 +200,7 @@ pub async fn abandoned_copies(client: &Client) -> Result<Vec<AbandonedCopies>, E
 
 /// Renews the first holding lease, which shows [`abandoned_copies`] that an agent runs: a mirror of an idle source leaves no
 /// other trace in its target. A renewal makes no revision.
-pub async fn renew_holding_lease(id: &MirrorId, target: impl Fn() -> Access) -> Infallible {
+pub async fn renew_holding_lease(id: &MirrorId, target: impl Fn() -> Access) -> ! {
     let mut connection: Option<(Access, Client)> = None;
     loop {
         tokio::time::sleep(RENEW_INTERVAL).await;

@@ -1,6 +1,5 @@
 //! Runs the machine: sends its commands to both sides, returns their answers as events, and provides the clock.
 
-use std::convert::Infallible;
 use std::mem::discriminant;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -161,7 +160,7 @@ impl SharedReport {
     }
 
     /// Lets the reported lag grow while no machine runs, until the future is dropped.
-    pub(crate) async fn grow_older(&self) -> Infallible {
+    pub(crate) async fn grow_older(&self) -> ! {
         let before = self.read().lag_seconds;
         let begun = Instant::now();
         loop {
@@ -345,7 +344,7 @@ async fn wait_for_change(
 }
 
 /// Reports the compacted revision regularly. Connection problems are reported by other requests.
-async fn poll_compaction(source: &Access, keyspace: &Keyspace, shared_report: &SharedReport) -> Infallible {
+async fn poll_compaction(source: &Access, keyspace: &Keyspace, shared_report: &SharedReport) -> ! {
     let mut clock = tokio::time::interval(COMPACTION_POLL_INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut connection = Connection::default();
@@ -567,7 +566,7 @@ impl<'a> Session<'a> {
                 log_gap_check(gap);
             }
             Event::GapCheckLost(_) => {
-                let problem = problem.as_ref().map(ToString::to_string).unwrap_or_default();
+                let problem = problem.as_ref().map_or_default(ToString::to_string);
                 tracing::warn!(
                     "cannot check yet whether other clients write to the target, retrying: {problem}"
                 );

@@ -145,7 +145,6 @@ pub enum Reads {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use k8s_openapi::api::core::v1::Pod;
     use kube::ResourceExt;
@@ -158,7 +157,7 @@ mod tests {
             meanwhile();
             let mut pod = Pod::default();
             pod.metadata.resource_version = Some(version.to_string());
-            Ok::<_, Infallible>(Some(pod))
+            Ok::<_, !>(Some(pod))
         };
         let Ok(pod) = cache.answer(reads, "Pod", "main-0", request).await;
         pod.unwrap().resource_version().unwrap().parse().unwrap()

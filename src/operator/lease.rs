@@ -303,7 +303,6 @@ fn false_on_conflict(result: Result<Lease, LeadError>) -> Result<bool, LeadError
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use kube::client::Body;
 
@@ -316,7 +315,7 @@ mod tests {
 
     fn candidate(identity: &str, seconds: [u64; 3]) -> Candidate {
         let silent = tower::service_fn(|_: http::Request<Body>| {
-            std::future::pending::<Result<http::Response<Body>, Infallible>>()
+            std::future::pending::<Result<http::Response<Body>, !>>()
         });
         let config = LeaseConfig {
             namespace: "test".to_owned(),

@@ -81,7 +81,7 @@ impl Queue {
     pub(crate) fn backlog(&self) -> (usize, Duration) {
         let mut state = lock(&self.0);
         state.waiters.retain(|waiter| !waiter.grant.is_closed());
-        (state.waiters.len(), state.waiters.front().map(|waiter| waiter.since.elapsed()).unwrap_or_default())
+        (state.waiters.len(), state.waiters.front().map_or_default(|waiter| waiter.since.elapsed()))
     }
 }
 

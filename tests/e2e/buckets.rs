@@ -75,7 +75,7 @@ pub(crate) async fn s3_server(secret: Option<&str>) -> (TempDir, String) {
 }
 
 async fn create_container(url: &str) {
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(quorate_client::credentials::tls_provider().install_default());
     let credential = AzureCredential::AccessKey(AzureAccessKey::try_new(KEY).unwrap());
     let mut signed = http::Request::put(url).body(HttpRequestBody::empty()).unwrap();
     AzureAuthorizer::new(&credential, ACCOUNT).try_authorize(&mut signed).unwrap();

@@ -151,7 +151,7 @@ async fn lives(story: &Story) -> BTreeMap<String, (String, i32)> {
 
 async fn field(story: &Story, secret: &str, name: &str) -> Vec<u8> {
     let secret: Secret = story.api().get(secret).await.unwrap();
-    secret.data.and_then(|mut data| data.remove(name)).map(|value| value.0).unwrap_or_default()
+    secret.data.and_then(|mut data| data.remove(name)).map_or_default(|value| value.0)
 }
 
 fn seconds(renew_before: u32, leaf: u32, authority: &str) -> serde_json::Value {

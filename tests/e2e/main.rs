@@ -2,13 +2,6 @@
 //! damage disks or kill processes, QUORATE_CLUSTER and QUORATE_CLUSTER_TOOL as `cargo verify` does.
 
 #![expect(clippy::large_futures, reason = "stories run on the larger stack of .cargo/config.toml")]
-#![expect(clippy::print_stderr, clippy::print_stdout, reason = "stories tell what they saw and measured")]
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a story that cannot go on panics; clippy exempts only the test functions themselves"
-)]
 
 mod operator;
 mod support;

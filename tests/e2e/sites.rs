@@ -276,7 +276,7 @@ impl Sites {
         };
         let status = self.until(remaining, "knows of the loss", knows).await;
         let failover = status.failover.as_ref().map(|failover| serde_json::to_string(failover).unwrap());
-        self.commit(remaining, &failover.map(|line| format!("  givesUp: {line}")).unwrap_or_default());
+        self.commit(remaining, &failover.map_or_default(|line| format!("  givesUp: {line}")));
         self.sync(remaining).await;
         let begun = Instant::now();
         while self.published(remaining) != NAMES[remaining]

@@ -1,6 +1,5 @@
 //! An operator whose every request to the apiserver takes half a second longer.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -96,7 +95,7 @@ fn other_names() -> impl Iterator<Item = String> + Clone {
 }
 
 /// Edits the other clusters in turn, until it is dropped.
-async fn keep_editing(story: &Story) -> Infallible {
+async fn keep_editing(story: &Story) -> ! {
     for (edit, name) in other_names().cycle().enumerate() {
         let patch = json!({"spec": {"podTemplate": {"metadata": {"labels": {"edit": edit.to_string()}}}}});
         story.api::<EtcdCluster>().patch(&name, &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();

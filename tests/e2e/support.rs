@@ -596,7 +596,7 @@ impl Story {
     async fn release_claims(&self) {
         let claims = self.api::<PersistentVolumeClaim>();
         let none = Patch::Merge(json!({"metadata": {"finalizers": null}}));
-        for claim in claims.list(&ListParams::default()).await.map(|list| list.items).unwrap_or_default() {
+        for claim in claims.list(&ListParams::default()).await.map_or_default(|list| list.items) {
             drop(claims.patch(&claim.name_any(), &PatchParams::default(), &none).await);
         }
     }
@@ -612,8 +612,7 @@ impl Story {
         ];
         for (number, arguments) in questions.iter().enumerate() {
             let output = Command::new("kubectl").args(arguments).output();
-            let said =
-                output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default();
+            let said = output.map_or_default(|output| String::from_utf8_lossy(&output.stdout).into_owned());
             let said = format!("$ kubectl {}\n{said}", arguments.join(" "));
             if number == 0 {
                 at_once(&said);

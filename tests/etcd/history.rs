@@ -1,7 +1,5 @@
 //! A real etcd under load that is killed and restarted.
 
-#![expect(clippy::print_stdout, reason = "a test prints what it has measured")]
-
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::atomic::{AtomicBool, Ordering};

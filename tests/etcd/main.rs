@@ -1,12 +1,5 @@
 //! Tests with real etcds, some also with kube-apiserver. `cargo cluster programs` provides the programs.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
-)]
-
 #[path = "../shared/antagonist.rs"]
 mod antagonist;
 mod backup;

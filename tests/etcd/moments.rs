@@ -79,7 +79,7 @@ fn fetched_keys(folder: &Path) -> Vec<Record> {
     let (snapshot, mut keys) = (inspect(&folder.join("new")).unwrap(), BTreeMap::new());
     let mut add = |name: &[u8], record: &[u8]| {
         let record = Record::decode(record).unwrap();
-        keys.insert(record.key.clone(), Some(record).filter(|_| !name.ends_with(b"t") || name.len() == 17));
+        keys.insert(record.key.clone(), (!name.ends_with(b"t") || name.len() == 17).then_some(record));
         Ok(())
     };
     snapshot.database.for_each(b"key", &mut add).unwrap();
@@ -142,7 +142,6 @@ async fn kept(etcd: &Etcd, folder: &Path) {
     .await;
 }
 
-#[expect(clippy::print_stdout, reason = "the check collects what tests have measured")]
 async fn every_moment_of(minor: &'static str) {
     let (mut etcd, folder) = (Etcd::start(Settings::of(minor)).await, TempDir::new().unwrap());
     let random = &mut StdRng::seed_from_u64(minor.replace('.', "").parse().unwrap());

@@ -243,7 +243,7 @@ pub(crate) async fn apiserver_at(
         "--endpoint-reconciler-type=none",
     ]);
     let mut process = Running::start(command.args(flags));
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(quorate_client::credentials::tls_provider().install_default());
     let mut config = kube::Config::new(format!("https://{address}").parse().unwrap());
     config.accept_invalid_certs = true;
     config.auth_info.token = Some("secret".to_owned().into());

@@ -21,7 +21,6 @@ pub fn spec() -> Value {
 }
 
 /// A valid value other than the present one.
-#[expect(clippy::indexing_slicing, reason = "a missing field of JSON is null")]
 pub fn another(path: &str, schema: &Value, present: &Value) -> Value {
     match (path, schema["type"].as_str().unwrap_or("string")) {
         ("version", _) => json!("3.7"),

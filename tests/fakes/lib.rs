@@ -1,11 +1,6 @@
 //! Stand-ins for what Quorate works with, so that tests need neither a cluster nor a cloud.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::missing_panics_doc,
-    reason = "a test that cannot go on panics"
-)]
+#![expect(clippy::missing_panics_doc, reason = "a test that cannot go on panics")]
 
 pub mod edits;
 pub mod gitops;

@@ -1,12 +1,5 @@
 //! Tests of the charts and their alerts with Helm and promtool. `cargo cluster programs` provides the programs.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
-)]
-
 mod alerts;
 mod chart;
 mod cluster_chart;

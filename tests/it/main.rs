@@ -1,12 +1,5 @@
 //! Tests of the program, the CRDs and the documents that need no root, no cluster and no other program.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
-)]
-
 mod alerts;
 mod bad_input;
 mod bad_input_files;

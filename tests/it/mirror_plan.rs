@@ -1421,7 +1421,7 @@ fn one_key_is_not_one_keys() {
 /// A condition as `True Healthy`; empty if it is absent.
 fn state_of(status: &EtcdMirrorStatus, type_: &str) -> String {
     let found = status.conditions.iter().find(|condition| condition.type_ == type_);
-    found.map(|found| format!("{} {}", found.status, found.reason)).unwrap_or_default()
+    found.map_or_default(|found| format!("{} {}", found.status, found.reason))
 }
 
 fn problem_of(reason: ProblemReason) -> Problem {

@@ -156,7 +156,7 @@ fn accepts(trust: &str, chain: &str, now: Timestamp) -> bool {
     for root in CertificateDer::pem_slice_iter(trust.as_bytes()) {
         roots.add(root.unwrap()).unwrap();
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(quorate_client::credentials::tls_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
     let chain: Vec<CertificateDer<'_>> =
         CertificateDer::pem_slice_iter(chain.as_bytes()).map(Result::unwrap).collect();

@@ -3,8 +3,6 @@
 //! An alias that selected that package would compile its dependencies with other features than Quorate's, and so twice. And it
 //! would print either hundreds of lines or, for a minute, nothing. This program has no dependencies, so it starts at once.
 
-#![expect(clippy::print_stderr, reason = "a command-line tool tells what it does")]
-
 use std::env;
 use std::os::unix::process::CommandExt;
 use std::path::Path;

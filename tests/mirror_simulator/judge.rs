@@ -90,7 +90,7 @@ fn decided_first(pair: &Pair, before: &Etcd) -> Result<(), String> {
 
 fn ledger(target: &Etcd) -> Ledger {
     let stored = target.stored(&MirrorId::new("default").unwrap().key("ledger"));
-    stored.map(|stored| Ledger::parse(&stored.value).unwrap()).unwrap_or_default()
+    stored.map_or_default(|stored| Ledger::parse(&stored.value).unwrap())
 }
 
 /// Another client's value is discarded only by a write of the source to that key, or with an approval.

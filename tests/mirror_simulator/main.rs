@@ -4,12 +4,6 @@
 //!
 //! To repeat one seed with its journal: `QUORATE_MIRROR_SEED=17 cargo test --test mirror_simulator no_history`.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
-)]
-
 mod bugs;
 mod etcd;
 mod judge;

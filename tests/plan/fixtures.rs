@@ -1,11 +1,6 @@
 //! Specs and observations from which tests of the planner start.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::missing_panics_doc,
-    reason = "a test that cannot go on panics"
-)]
+#![expect(clippy::missing_panics_doc, reason = "a test that cannot go on panics")]
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -178,7 +178,7 @@ impl Cluster {
 
     /// The members that the operator is going to restart.
     fn restarts(&self) -> Vec<String> {
-        self.status().roll_out.map(|roll_out| roll_out.waiting).unwrap_or_default()
+        self.status().roll_out.map_or_default(|roll_out| roll_out.waiting)
     }
 
     #[track_caller]

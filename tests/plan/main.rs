@@ -1,11 +1,5 @@
 //! The planner's rules, on observations that the tests make up.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
-)]
-
 mod backups;
 mod clouds;
 mod etcd_restores;

@@ -57,7 +57,7 @@ fn only_what_the_owner_allows_is_granted_and_a_refusal_costs_no_other_permission
         ("all", json!([{"key": "/__quorate/mirror/dc/fence"}]), 0, "own keys"),
     ] {
         let Verdict { grants, refusal } = judge(&[user(namespace, "app", &permissions)]).remove(0);
-        let message = refusal.map(|refusal| refusal.to_string()).unwrap_or_default();
+        let message = refusal.map_or_default(|refusal| refusal.to_string());
         assert!(
             grants.len() == granted && message.contains(words) && message.is_empty() == words.is_empty(),
             "{permissions}: {grants:?} {message}"

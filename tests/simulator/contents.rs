@@ -93,7 +93,7 @@ pub(crate) async fn perform(shared: &Shared, operators: &mut [Operator; 2], verb
                 "change" => damage(world, &process),
                 "copy" => {
                     let leader = member(world, "leader").and_then(|(id, name)| data(world, id, &name));
-                    for key in leader.map(damage_of).unwrap_or_default() {
+                    for key in leader.map_or_default(damage_of) {
                         world.etcd.forge(&process, key);
                     }
                     *world.contents.copies.entry(process).or_default() += 1;
@@ -152,7 +152,7 @@ fn is_good(world: &World, truth: &Truth, id: MemberId) -> bool {
 }
 
 pub(crate) fn is_discarded(world: &World, process: &str) -> bool {
-    let id = world.etcd.data(process).map(|data| data.member.to_string()).unwrap_or_default();
+    let id = world.etcd.data(process).map_or_default(|data| data.member.to_string());
     dispute(status(world)).is_some_and(|dispute| dispute.member(&id).is_some_and(|member| member.discarded))
 }
 

@@ -80,7 +80,7 @@ pub(super) fn count(world: &mut World) {
     });
     world.api.set_status(&key(), status);
     let version = world.api.get("PodDisruptionBudget", CLUSTER);
-    let version = version.map(|budget| budget["metadata"]["resourceVersion"].clone()).unwrap_or_default();
+    let version = version.map_or_default(|budget| budget["metadata"]["resourceVersion"].clone());
     world.counted = Counted { looked: world.api.version(), budget: version, pods };
 }
 
@@ -106,7 +106,7 @@ pub(crate) fn evict(world: &mut World, name: &str) -> bool {
         // The budget counts the Pod as gone at once.
         Some((false, true)) => {
             let budget = world.api.get("PodDisruptionBudget", CLUSTER);
-            let mut status = budget.map(|budget| budget["status"].clone()).unwrap_or_default();
+            let mut status = budget.map_or_default(|budget| budget["status"].clone());
             let left = status["disruptionsAllowed"].as_u64().unwrap_or_default().saturating_sub(1);
             status["disruptionsAllowed"] = left.into();
             world.api.set_status(&key(), status);

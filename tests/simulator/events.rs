@@ -20,7 +20,7 @@ async fn an_event_is_folded_only_into_one_with_the_same_text() {
     let seen = methods.clone();
     let echo = tower::service_fn(move |request: http::Request<Body>| {
         seen.lock().unwrap().push(request.method().to_string());
-        std::future::ready(Ok::<_, std::convert::Infallible>(http::Response::new(request.into_body())))
+        std::future::ready(Ok::<_, !>(http::Response::new(request.into_body())))
     });
     let authority = Arc::new(WritePermit::default());
     authority.extend(Instant::now() + Duration::from_hours(1));

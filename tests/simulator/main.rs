@@ -33,13 +33,6 @@
 //!
 //! Time is simulated: no test here waits.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
-)]
-
 pub(crate) mod apiserver;
 mod auth_store;
 mod bug_table;

@@ -135,7 +135,7 @@ fn context(host: &Shared) -> Arc<Context> {
         let host = host.clone();
         tower::service_fn(move |request: HttpRequest<Body>| {
             let host = host.clone();
-            async move { Ok::<_, std::convert::Infallible>(serve(&host, request).await) }
+            async move { Ok::<_, !>(serve(&host, request).await) }
         })
     };
     let authority = Arc::new(WritePermit::default());

@@ -414,7 +414,7 @@ fn context(name: &'static str, world: &Shared, gate: &Arc<Gate>, planner: Planne
         let gate = gate.clone();
         tower::service_fn(move |request: HttpRequest<Body>| {
             let gate = gate.clone();
-            async move { Ok::<_, std::convert::Infallible>(serve(&gate, request).await) }
+            async move { Ok::<_, !>(serve(&gate, request).await) }
         })
     };
     let client = kube::Client::new(hear.layer(service), NAMESPACE);
@@ -646,7 +646,7 @@ impl Members for Way {
         let mut world = lock(&self.0.world);
         let members =
             process(&world, &member).ok().and_then(|process| world.etcd.member_list(&process, false).ok());
-        Box::pin(std::future::ready(members.map(listed).unwrap_or_default()))
+        Box::pin(std::future::ready(members.map_or_default(listed)))
     }
 
     fn survey(&self, members: BTreeMap<String, Address>, _: Option<ClientIdentity>) -> Asked<'_, Survey> {

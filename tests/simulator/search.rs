@@ -287,7 +287,6 @@ fn failure(seed: u64, acts: &[Act], report: &Report, planner: Planner) -> String
 }
 
 /// Returns the number of stories, or the report of the first violation.
-#[expect(clippy::print_stdout, reason = "the output of the calling test")]
 pub(crate) fn search(
     seeds: std::ops::Range<u64>,
     story: fn(u64) -> Vec<Act>,
@@ -341,7 +340,6 @@ pub(crate) fn first_seed() -> u64 {
 
 /// With `QUORATE_EXPLORE_MINUTES` (`cargo explore --minutes N`) it runs new seeds for this long. With
 /// `QUORATE_SCHEDULES` it runs this many, however long it takes.
-#[expect(clippy::print_stdout, reason = "the result of a test")]
 pub(crate) fn run(what: &str, story: fn(u64) -> Vec<Act>, usual: u64) {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let first = first_seed();

@@ -949,9 +949,7 @@ fn expect(world: &mut World, what: &str, value: &str) {
     let is = match what {
         "voters" => truth.map_or(0, |truth| truth.voters.len()).to_string(),
         "learners" => truth.map_or(0, |truth| truth.learners.len()).to_string(),
-        "members" => {
-            truth.map(|truth| truth.names().into_iter().collect::<Vec<_>>().join(" ")).unwrap_or_default()
-        }
+        "members" => truth.map_or_default(|truth| truth.names().into_iter().collect::<Vec<_>>().join(" ")),
         "volumes" => world
             .api
             .all("PersistentVolumeClaim")
@@ -992,10 +990,8 @@ fn expect(world: &mut World, what: &str, value: &str) {
                 .filter_map(|claim| text(claim, "/spec/resources/requests/storage"));
             sizes.collect::<Vec<_>>().join(" ")
         }
-        "budget" => world.api.get("PodDisruptionBudget", CLUSTER).map(Value::to_string).unwrap_or_default(),
-        "conditions" => {
-            world.cluster().map(|cluster| cluster["status"]["conditions"].to_string()).unwrap_or_default()
-        }
+        "budget" => world.api.get("PodDisruptionBudget", CLUSTER).map_or_default(Value::to_string),
+        "conditions" => world.cluster().map_or_default(|cluster| cluster["status"]["conditions"].to_string()),
         "summary" => world.cluster().and_then(|cluster| text(cluster, "/status/summary")).unwrap_or_default(),
         condition => conditions(condition),
     };

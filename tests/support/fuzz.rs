@@ -13,7 +13,6 @@ const MEMORY: u64 = 512 << 20;
 const LONGEST: Duration = Duration::from_mins(2);
 
 /// Calls `accepts` with at least `rounds` seeds. Some inputs must be accepted and some refused, or the damage tests little.
-#[expect(clippy::print_stdout, clippy::panic, reason = "it is part of a test")]
 pub fn fuzz(what: &str, rounds: u64, mut accepts: impl FnMut(u64) -> bool) {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     if let Some(seed) = number("QUORATE_FUZZ_SEED") {

@@ -1,6 +1,6 @@
 //! What all tests share: their size, their seeds, and the paths of real programs.
 
-#![expect(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a test that cannot go on panics")]
+#![expect(clippy::missing_panics_doc, reason = "a test that cannot go on panics")]
 
 pub mod fuzz;
 pub mod programs;

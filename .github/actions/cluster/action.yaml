@@ -16,7 +16,7 @@ runs:
     - id: go
       uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
       with:
-        go-version: "1.26"
+        go-version: "1.27"
         cache: false # the built programs are cached instead
     - id: key
       run: echo "key=programs-${{ inputs.cache }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('tests/cluster/programs/**', 'tests/cluster/src/programs.rs', 'tests/cluster/src/packages.rs') }}" >> "$GITHUB_OUTPUT"

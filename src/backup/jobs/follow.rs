@@ -119,11 +119,8 @@ impl FollowJob<'_> {
             self.kept_until.store(until, Ordering::Relaxed);
         };
         let follower = Follower { client: &client, series, store: self.store, on_progress: &on_progress };
-        let follows = follower.run(
-            Start { kept, since, head },
-            note.map(|(_, note)| note.clone()).unwrap_or_default(),
-            stop,
-        );
+        let follows =
+            follower.run(Start { kept, since, head }, note.map_or_default(|(_, note)| note.clone()), stop);
         // The snapshot is saved while the changes are followed, since etcd may compact its history before a large one is saved.
         let snapshot = async {
             if stored_window.is_none() {

@@ -142,7 +142,7 @@ impl SaveJob<'_> {
         if !is_listed {
             return Vec::new();
         }
-        let mut windows = catalog.timeline(series.begin()).map(Timeline::windows).unwrap_or_default();
+        let mut windows = catalog.timeline(series.begin()).map_or_default(Timeline::windows);
         windows.split_off(windows.len().saturating_sub(MAX_REPORTED_WINDOWS))
     }
 

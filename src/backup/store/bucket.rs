@@ -425,7 +425,7 @@ mod tests {
     fn a_bucket_without_credentials_is_refused_before_any_request() {
         let why = |place: &str, settings: &[(&str, &str)]| {
             let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-            Store::open(place, &settings.collect()).err().map(|error| error.to_string()).unwrap_or_default()
+            Store::open(place, &settings.collect()).err().map_or_default(|error| error.to_string())
         };
         assert_eq!(
             why("s3://b/etcd/", &[("aws_region", "eu-central-1")]),

@@ -71,9 +71,7 @@ async fn find_stateful_set(host: &Host, arguments: &Arguments) -> Result<Statefu
     let [set] = all.iter().filter(is_meant).collect::<Vec<_>>()[..] else {
         let name = |set: &StatefulSet| {
             set.name_any()
-                + &release::release_name(set)
-                    .map(|release| format!(" (release {release})"))
-                    .unwrap_or_default()
+                + &release::release_name(set).map_or_default(|release| format!(" (release {release})"))
         };
         let names = all.iter().map(name).collect::<Vec<_>>().join(", ");
         let namespace = &host.namespace;

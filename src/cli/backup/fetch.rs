@@ -254,7 +254,7 @@ fn with_remedy(error: JobError) -> anyhow::Error {
 /// Sentences about the cluster, the time and the backup that a state comes from.
 fn describe_origin(catalog: &Catalog, choice: &Choice, request: &Request) -> Vec<String> {
     let Some((_, backup)) = catalog.holder(&choice.file) else { return Vec::new() };
-    let time = choice.time.map(|time| format!(" at {} UTC", format_utc(time))).unwrap_or_default();
+    let time = choice.time.map_or_default(|time| format!(" at {} UTC", format_utc(time)));
     let encrypted = match backup.manifest.as_ref().and_then(|manifest| manifest.encrypted) {
         Some(true) => " Its backup is encrypted.",
         Some(false) => " Its backup is not encrypted.",

@@ -90,7 +90,7 @@ impl When {
     /// Prints how `--at` was understood.
     pub(crate) fn echo(&self) {
         let Some(At::Time(time)) = &self.at else { return };
-        let zone = time.time_zone().iana_name().map(|name| format!(" ({name})")).unwrap_or_default();
+        let zone = time.time_zone().iana_name().map_or_default(|name| format!(" ({name})"));
         let local = if time.offset().is_zero() {
             String::new()
         } else {

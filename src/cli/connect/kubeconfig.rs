@@ -110,7 +110,7 @@ fn read_file(file: &Path) -> Result<Option<Kubeconfig>, Problem> {
         }
         // The parser's message quotes the file, with its tokens.
         Err(KubeconfigError::Parse(error)) => {
-            let line = error.location().map(|at| format!(" in line {}", at.line())).unwrap_or_default();
+            let line = error.location().map_or_default(|at| format!(" in line {}", at.line()));
             Err(Problem::Usage(format!("the kubeconfig {name} is invalid{line}; correct it")))
         }
         Err(error) => Err(unusable_problem(&error)),

@@ -180,8 +180,7 @@ async fn run_plugin(plugin: &ExecConfig) -> Result<Credentials, Problem> {
     if !status.success() {
         return Err(failed(format!("has failed ({status}); log in again")));
     }
-    let mut credentials =
-        serde_saphyr::from_slice(&output).map(|all: ExecCredential| all.status).unwrap_or_default();
+    let mut credentials = serde_saphyr::from_slice(&output).map_or_default(|all: ExecCredential| all.status);
     for text in
         [&mut credentials.token, &mut credentials.client_certificate_data, &mut credentials.client_key_data]
     {

@@ -47,7 +47,7 @@ fn is_excluded(server: &Uri, no_proxy: &str) -> bool {
     });
     let no_proxy = entries.collect::<Vec<_>>().join(",");
     // The matcher gets a placeholder for the proxy: it would treat an invalid URL as no proxy, but `parse` must report that.
-    let matcher = Matcher::builder().all("http://proxy.invalid").no(no_proxy).build();
+    let matcher = Matcher::builder().all("http://proxy.invalid").no(no_proxy).build_lossy();
     matcher.intercept(server).is_none()
 }
 
@@ -108,7 +108,7 @@ mod tests {
     fn proxy(server: &str, configured: Option<&str>, variables: &[(&str, &str)]) -> String {
         let variable = |name: &str| variables.iter().find(|one| one.0 == name).map(|one| one.1.to_owned());
         match choose_proxy(&server.parse().unwrap(), configured, variable) {
-            Ok(proxy) => proxy.map(|proxy| proxy.to_string()).unwrap_or_default(),
+            Ok(proxy) => proxy.map_or_default(|proxy| proxy.to_string()),
             Err(problem) => problem.to_string(),
         }
     }

@@ -194,13 +194,14 @@ mod tests {
         let made = rcgen::generate_simple_self_signed(names)?;
         let certificate = made.cert.pem();
         let key = made.signing_key.serialize_pem();
-        let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_protocol_versions(&[&rustls::version::TLS12])?
-            .with_no_client_auth()
-            .with_single_cert(
-                vec![made.cert.der().clone()],
-                PrivateKeyDer::from_pem_slice(key.as_bytes())?,
-            )?;
+        let config =
+            ServerConfig::builder_with_provider(Arc::new(quorate_client::credentials::tls_provider()))
+                .with_protocol_versions(&[&rustls::version::TLS12])?
+                .with_no_client_auth()
+                .with_single_cert(
+                    vec![made.cert.der().clone()],
+                    PrivateKeyDer::from_pem_slice(key.as_bytes())?,
+                )?;
         let listener = TcpListener::bind((ADDRESS, 0)).await?;
         let port = listener.local_addr()?.port();
         let server = tokio::spawn(async move {

@@ -40,7 +40,7 @@ struct Prefixes {
 
 impl Prefixes {
     fn grouping(&self) -> Grouping {
-        let prefix = self.prefix.clone().map(|Key(prefix)| prefix).unwrap_or_default();
+        let prefix = self.prefix.clone().map_or_default(|Key(prefix)| prefix);
         Grouping { prefix, separator: self.separator, depth: self.depth }
     }
 

@@ -219,8 +219,7 @@ pub(super) fn escape_unprintable(text: &str) -> String {
 fn format_lag(object: Option<&EtcdMirror>, status: &EtcdMirrorStatus) -> Option<String> {
     let lag = status.lag.as_ref()?;
     let time = lag.time.as_deref().unwrap_or("age unknown");
-    let revisions =
-        lag.revisions.map(|revisions| format!("{}, ", counted(revisions, "revision"))).unwrap_or_default();
+    let revisions = lag.revisions.map_or_default(|revisions| format!("{}, ", counted(revisions, "revision")));
     let objective = object.map(|object| format!(" (objective {})", object.spec.lag_objective.time));
     Some(format!("{revisions}{time}{}", objective.unwrap_or_default()))
 }
@@ -240,7 +239,7 @@ fn site_line(site: &SiteStatus, is_asked: bool) -> String {
         return format!("{name}  not asked  cluster {id}");
     }
     let how = if site.reachable { "ok" } else { "DOWN" };
-    let why = site.message.as_ref().map(|message| format!(", {message}")).unwrap_or_default();
+    let why = site.message.as_ref().map_or_default(|message| format!(", {message}"));
     format!("{name}  {how}  cluster {id}{why}")
 }
 

@@ -121,7 +121,7 @@ fn earlier_status(object: &EtcdMirror) -> EtcdMirrorStatus {
 /// The agent's warnings, unless the command only cancels a switchover.
 fn agent_warnings(object: &EtcdMirror, to: &str) -> Vec<String> {
     let status = object.status.as_ref().filter(|status| status.source.as_deref() != Some(to));
-    status.map(switchover_warnings).unwrap_or_default()
+    status.map_or_default(switchover_warnings)
 }
 
 /// The question to ask if the command names no site, and may undo what an earlier run has requested.

@@ -40,7 +40,7 @@ pub(super) async fn inspect_voters(
     let name = cluster.name_any();
     let pod_of = |pods: &[Pod], member: &str| {
         let pod = pods.iter().find(|pod| pod.name_any() == member);
-        pod.map(|pod| MemberPod::of(pod, Timestamp::now())).unwrap_or_default()
+        pod.map_or_default(|pod| MemberPod::of(pod, Timestamp::now()))
     };
     let before = member_pods(host, cluster).await?;
     let newest = newest_member_pod(&before).with_context(|| {

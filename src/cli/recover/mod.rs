@@ -140,10 +140,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let source = &plan.source.status.name;
     let names = plan.lost.join(",");
     if gives_up.is_none() {
-        let image =
-            image.as_ref().map(|image| format!(" --image={}", shell_quote(image))).unwrap_or_default();
-        let patience =
-            patience.map(|own| format!(" --patience={}s", own.as_secs().max(1))).unwrap_or_default();
+        let image = image.as_ref().map_or_default(|image| format!(" --image={}", shell_quote(image)));
+        let patience = patience.map_or_default(|own| format!(" --patience={}s", own.as_secs().max(1)));
         let command = format!(
             "kubectl quorate recover {name} --survivor={source} --lost={names} --gives-up={current_id}{image}{patience} {scope_flags}"
         );

@@ -255,7 +255,7 @@ pub(super) fn check_succeeded(status: RestoreStatus) -> Result<RestoreStatus, Pr
         return Ok(status);
     }
     let ready = status.conditions.iter().find(|one| one.type_ == READY);
-    Err(Problem::Other(ready.map(|one| format!("{}: {}", one.reason, one.message)).unwrap_or_default()))
+    Err(Problem::Other(ready.map_or_default(|one| format!("{}: {}", one.reason, one.message))))
 }
 
 pub(crate) fn wrong_id(name: &str, given_id: &str) -> Problem {

@@ -168,11 +168,8 @@ async fn find_since(search: &mut Search<'_>, revision: i64) -> Result<UndoRange,
     search.read_back_to(revision).await;
     let known_after = search.deletions.known_after();
     if known_after > revision {
-        let why = search
-            .store_error
-            .as_ref()
-            .map(|why| format!(" (the backup is not used: {why})"))
-            .unwrap_or_default();
+        let why =
+            search.store_error.as_ref().map_or_default(|why| format!(" (the backup is not used: {why})"));
         return Err(Problem::Other(format!(
             "deletions are known only after revision {known_after}{why}, so nothing was written. For an earlier one, restore from a backup without --undo"
         )));
@@ -212,7 +209,7 @@ fn describe_deletion(Deletion { first_revision, last_revision, keys, time, .. }:
     } else {
         format!("revisions {} to {}", grouped(first_revision), grouped(last_revision))
     };
-    let time = time.map(|time| format!(", {} UTC", format_utc(time))).unwrap_or_default();
+    let time = time.map_or_default(|time| format!(", {} UTC", format_utc(time)));
     format!("{} at {revisions}{time}", counted(keys, "key"))
 }
 

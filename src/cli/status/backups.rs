@@ -80,7 +80,7 @@ pub(super) async fn read_backups(host: &Host, cluster: &str, style: &Style) -> O
 fn describe_schedule(name: &str, status: Option<&BackupStatus>, style: &Style) -> String {
     let status = status.cloned().unwrap_or_default();
     let last = status.last.as_ref().map(|last| {
-        let age = last.time.parse().map(|time| style.since(time)).unwrap_or_default();
+        let age = last.time.parse().map_or_default(|time| style.since(time));
         let encrypted = last.encrypted.map_or("", |is| if is { ", encrypted" } else { ", not encrypted" });
         let changes = if is_true(&status.conditions, CHANGES_KEPT) { ", and all changes since" } else { "" };
         format!("{age} ago, revision {}, {}{encrypted}{changes}", grouped(last.revision), last.size)

@@ -67,7 +67,7 @@ mod tests {
             let Fleet { listed, count_line } = Fleet::of(&clusters, is_terminal);
             (
                 listed.len(),
-                listed.first().map(|first| first.name_any()).unwrap_or_default(),
+                listed.first().map_or_default(|first| first.name_any()),
                 count_line.unwrap_or_default(),
             )
         };

@@ -261,8 +261,7 @@ fn describe_failure(pod: Option<&Pod>, trusts_readiness_probe: bool, now: Timest
     let state = etcd.and_then(|etcd| etcd.state.as_ref());
     let Some(running) = state.and_then(|state| state.running.as_ref()) else {
         let reason = state.and_then(|state| state.waiting.as_ref()?.reason.as_deref());
-        let reason =
-            reason.map(|reason| format!(" ({})", strip_control_characters(reason))).unwrap_or_default();
+        let reason = reason.map_or_default(|reason| format!(" ({})", strip_control_characters(reason)));
         return Some(format!("etcd does not run in its Pod{reason}."));
     };
     let is_new = running

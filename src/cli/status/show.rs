@@ -57,7 +57,7 @@ impl Arguments {
             return Related::default();
         }
         let name = cluster.name_any();
-        let fences = cluster.status.as_ref().map(|status| status.fenced_by.as_slice()).unwrap_or_default();
+        let fences = cluster.status.as_ref().map_or_default(|status| status.fenced_by.as_slice());
         Related {
             backups: backups::read_backups(host, &name, &self.appearance.style()).await,
             orphaned_fences: find_orphaned_fences(host, &name, fences).await.unwrap_or_default(),

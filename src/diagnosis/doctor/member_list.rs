@@ -121,7 +121,7 @@ fn check_size(listed: &[ListedMember], report: &mut Report) {
 
 fn check_addresses(listed: &[ListedMember], report: &mut Report) {
     let is_local = |url: &String| {
-        let host = Address::of_url(url).map(|address| address.name).unwrap_or_default();
+        let host = Address::of_url(url).map_or_default(|address| address.name);
         host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified())
     };
     let is_on_one_host = listed.iter().flat_map(|member| &member.peer_urls).all(is_local);

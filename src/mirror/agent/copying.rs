@@ -1,6 +1,5 @@
 //! Runs the engine for an agent, together with the comparisons and the other tasks that accompany copying.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -94,7 +93,7 @@ impl Agent {
         target: &dyn Site,
         first_wait: Option<Duration>,
         interval: Option<Duration>,
-    ) -> Infallible {
+    ) -> ! {
         let mut next_wait = first_wait;
         while let Some(wait) = next_wait {
             tokio::time::sleep(wait).await;

@@ -1,7 +1,6 @@
 //! Cleans up leases after a site has become active: first the old site's sessions, and then the new site's copies of their keys.
 //! This runs beside all duties, so a restarted agent finishes it; see [`leases`](crate::switchover::leases).
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -33,7 +32,7 @@ const MAX_WAIT: Duration = Duration::from_mins(5);
 impl Agent {
     /// Cleans up the leases after each promotion. Begins again when the active site or its term changes, or when the
     /// other site begins to follow.
-    pub(super) async fn end_former_leases(&self, config: &AgentConfig) -> Infallible {
+    pub(super) async fn end_former_leases(&self, config: &AgentConfig) -> ! {
         loop {
             let (active, is_followed) = self.promoted_site(config);
             let work = async {

@@ -1,6 +1,5 @@
 //! Hands the leases and the order of the locks over to the follower; see [`leases`](crate::switchover::leases).
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use etcd_client::{Client, Error};
@@ -176,11 +175,9 @@ impl Agent {
     }
 
     /// Records the order of the locks at the follower after each scan, and regularly, while the mirror copies.
-    pub(super) async fn record_queues(&self, config: &AgentConfig) -> Infallible {
+    pub(super) async fn record_queues(&self, config: &AgentConfig) -> ! {
         let sites = self.both_sites(config).and_then(|pair| Ok(Sites::of(config, &pair)?));
-        let (LeasePolicy::Recreate, Ok(sites)) = (config.leases, sites) else {
-            return std::future::pending().await;
-        };
+        let (LeasePolicy::Recreate, Ok(sites)) = (config.leases, sites) else { std::future::pending().await };
         let mut last_order = None;
         let mut recorded_at = None::<Instant>;
         loop {

@@ -1,7 +1,6 @@
 //! Counts the mirrored keys, and the keys that each `ignore` pattern matches, so that a user sees a pattern that matches nothing.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, Error};
@@ -54,7 +53,7 @@ pub fn describe_counts(counts: &BTreeMap<String, u64>) -> Vec<String> {
 pub async fn count_daily(
     streaming: impl Fn() -> Option<RunRequest>,
     store_counts: impl Fn(BTreeMap<String, u64>),
-) -> Infallible {
+) -> ! {
     loop {
         tokio::time::sleep(DUE_CHECK_INTERVAL).await;
         let Some(request) = streaming() else { continue };
@@ -115,13 +114,13 @@ async fn visit_names(client: &Client, spans: Vec<Span>, mut visit: impl FnMut(&[
 
 impl Agent {
     /// Keeps the counts in the status current for one version of the file, and shows `doctor` that an agent runs.
-    pub(super) async fn keep_counts_current(&self, config: &AgentConfig) -> Infallible {
+    pub(super) async fn keep_counts_current(&self, config: &AgentConfig) -> ! {
         self.state().known.ignored.retain(|pattern, _| config.ignore.contains(pattern));
         for warning in pattern_warnings(&config.ignore) {
             tracing::warn!("{warning}");
         }
         // `follow` has validated the ID already.
-        let Ok(id) = MirrorId::new(&config.id) else { return std::future::pending().await };
+        let Ok(id) = MirrorId::new(&config.id) else { std::future::pending().await };
         let streaming = || run_request(&self.streaming(config)?, false).ok();
         let follower =
             || site_access(config, config.other(&self.state().known.config_in_effect(config).active));
@@ -139,7 +138,7 @@ impl Agent {
 
     /// Counts the mirrored keys whenever the follower has changed. No application waits for the follower, and it lacks the
     /// keys that `leases: Skip` leaves out.
-    async fn count_mirrored(&self, config: &AgentConfig) -> Infallible {
+    async fn count_mirrored(&self, config: &AgentConfig) -> ! {
         let mut last: Option<(String, FollowerCounter)> = None;
         loop {
             tokio::time::sleep(DUE_CHECK_INTERVAL).await;

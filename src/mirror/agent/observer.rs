@@ -1,6 +1,5 @@
 //! The agent beside the active site of a pair. It writes nothing, and reports the mirror from both sites' records.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -53,7 +52,7 @@ struct ObserverState {
 
 impl Agent {
     /// Keeps the report current until the future is dropped.
-    pub(super) async fn observe(&self, config: &AgentConfig) -> Infallible {
+    pub(super) async fn observe(&self, config: &AgentConfig) -> ! {
         let declared_keys = run_request(config, false).ok().map(|request| request.settings.config);
         let mut memory = ObserverState {
             started_at: Instant::now(),

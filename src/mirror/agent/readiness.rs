@@ -1,6 +1,5 @@
 //! Keeps a mirror ready for a switch: checks regularly what would refuse one, and keeps the follower's revision ahead.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate_client::error::{EtcdError, classify};
@@ -56,7 +55,7 @@ impl Alarm {
 
 impl Agent {
     /// Checks whether a switch would be refused, whenever both sites answer.
-    pub(super) async fn check_readiness(&self, config: &AgentConfig) -> Infallible {
+    pub(super) async fn check_readiness(&self, config: &AgentConfig) -> ! {
         let mut last_check: Option<(u64, Instant)> = None;
         loop {
             tokio::time::sleep(GAP_CHECK_INTERVAL).await;
@@ -160,9 +159,9 @@ impl Agent {
         config: &AgentConfig,
         id: &MirrorId,
         is_switching: bool,
-    ) -> Infallible {
+    ) -> ! {
         if config.revisions != Revisions::Rising {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
         let follower = config.other(&config.active);
         let site = self.site(config, id, follower);

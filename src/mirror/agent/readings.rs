@@ -1,6 +1,5 @@
 //! Keeps an agent's readings of both sites current.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -36,7 +35,7 @@ impl Agent {
     }
 
     /// Polls both sites until the future is dropped.
-    pub(super) async fn watch_sites(&self, config: &AgentConfig, id: &MirrorId) -> Infallible {
+    pub(super) async fn watch_sites(&self, config: &AgentConfig, id: &MirrorId) -> ! {
         let watch = async |name: &str| {
             let site = self.site(config, id, name);
             loop {

@@ -1,6 +1,5 @@
 //! Runs an agent: reads its file regularly, and restarts the engine when the content has changed.
 
-use std::convert::Infallible;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -270,12 +269,12 @@ impl Agent {
     }
 
     /// Copies nothing until the future is dropped. The reported lag grows meanwhile.
-    pub(super) async fn stand_still(&self) -> Infallible {
+    pub(super) async fn stand_still(&self) -> ! {
         self.shared_report.grow_older().await
     }
 
     /// Copies nothing during a pause or while the file is invalid. An open switchover is cancelled, so that writers need not wait.
-    async fn stand_still_and_cancel_switchover(&self) -> Infallible {
+    async fn stand_still_and_cancel_switchover(&self) -> ! {
         let cancelled = async {
             while !self.leave_switch().await {
                 tokio::time::sleep(RECORDS_RECHECK_PAUSE).await;
@@ -343,10 +342,9 @@ impl Agent {
                     if config.site.is_some()
                         && let Ok(id) = MirrorId::new(&config.id)
                     {
-                        self.watch_sites(config, &id).await
-                    } else {
-                        std::future::pending().await
+                        self.watch_sites(config, &id).await;
                     }
+                    std::future::pending().await
                 };
                 tokio::select! {
                     biased;

@@ -248,7 +248,7 @@ impl Windows {
     fn finish(&mut self, taken: &mut Taken) {
         while self.open.front().is_some_and(Window::is_whole) {
             taken.close.extend(self.open.pop_front().map(|first| first.number));
-            let kept = self.open.front_mut().map(|next| std::mem::take(&mut next.kept)).unwrap_or_default();
+            let kept = self.open.front_mut().map_or_default(|next| std::mem::take(&mut next.kept));
             self.kept_bytes -= kept.iter().map(size_in_bytes).sum::<usize>();
             taken.ready.extend(kept);
         }

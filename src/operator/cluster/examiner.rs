@@ -145,9 +145,8 @@ impl Examiner<'_> {
             }
         }
         let addresses: Vec<&Address> = limited.iter().map(|(_, address, _)| *address).collect();
-        let read = async |address| {
-            metrics(address).await.map(|all| (all.heap_bytes(), all.copies())).unwrap_or_default()
-        };
+        let read =
+            async |address| metrics(address).await.map_or_default(|all| (all.heap_bytes(), all.copies()));
         let found = join_all(addresses.into_iter().map(read)).await;
         examination.keeps_copying.clear();
         for ((name, _, limit), (bytes, counter)) in limited.into_iter().zip(found) {

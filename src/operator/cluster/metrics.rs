@@ -82,7 +82,7 @@ impl Sample for ClusterSample {
         (
             "cluster_access_enforced",
             "1 while spec.auth.enabled holds; 0 if auth is still off, or clients can get past it or past a revocation. Absent without auth, and while its state is unknown.",
-            |sample| sample.access_enforced.map(boolean_series).unwrap_or_default(),
+            |sample| sample.access_enforced.map_or_default(boolean_series),
         ),
         ("cluster_condition", "1 for each current condition.", |sample| conditions(&sample.conditions)),
         (
@@ -117,7 +117,7 @@ impl Sample for ClusterSample {
         (
             "cluster_known_defect",
             "1 for each known security hole or loss of data in the cluster's etcd. affects_users is true if any of them lets EtcdUsers exceed their permissions.",
-            |sample| sample.defects.as_ref().map(defect_series).unwrap_or_default(),
+            |sample| sample.defects.as_ref().map_or_default(defect_series),
         ),
     ];
 }
@@ -147,9 +147,9 @@ impl ClusterSample {
                     ])
                 })
                 .collect(),
-            repairs: status.repairs.as_ref().map(|repairs| repairs.counts.clone()).unwrap_or_default(),
+            repairs: status.repairs.as_ref().map_or_default(|repairs| repairs.counts.clone()),
             access_enforced: inputs.and_then(|inputs| is_enforced(status, inputs)),
-            certificate_ends: inputs.map(certificate_ends).unwrap_or_default(),
+            certificate_ends: inputs.map_or_default(certificate_ends),
             defects: KnownDefects::of(&object.spec, status),
         }
     }

@@ -51,7 +51,7 @@ pub(super) async fn report(
     let mut status = status::status(&before, desired, observed, &findings, context.now());
     update_metrics(context, object, &status, Some(inputs));
 
-    let mut events = applied.map(|applied| applied.notes.clone()).unwrap_or_default();
+    let mut events = applied.map_or_default(|applied| applied.notes.clone());
     events.extend(events::new_guard_stops(context, desired, observed));
     publish_events(context, object, events).await;
 
@@ -88,7 +88,7 @@ pub(super) async fn report_record(
 
 /// The findings of the plan and of its refused writes. Those that need a user come first.
 fn all_findings(object: &EtcdCluster, plan: Plan, applied: Option<&Applied>) -> Vec<Finding> {
-    let mut findings = applied.map(|applied| applied.refusals.clone()).unwrap_or_default();
+    let mut findings = applied.map_or_default(|applied| applied.refusals.clone());
     findings.extend(plan.findings);
     findings.extend(applied.and_then(|applied| applied.refused.clone()));
     // These are added after planning, so that they hold no work up.

@@ -38,7 +38,7 @@ pub(super) async fn carry_out(
     let own_name = format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any());
     let mut known = context.memory.slots.lock().await;
     let recent = known.as_ref().filter(|(at, _)| context.now().duration_since(*at) < LIST_VALIDITY);
-    let mut holders = recent.map(|(_, holders)| holders.clone()).unwrap_or_default();
+    let mut holders = recent.map_or_default(|(_, holders)| holders.clone());
     let mut at: Timestamp = recent.map_or_else(|| context.now(), |(at, _)| *at);
     holders.remove(&own_name);
     let slot: RollOutSlot = match change {

@@ -1,6 +1,5 @@
 //! When a reconcile lists the other EtcdMirrors.
 
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -96,7 +95,7 @@ async fn watching(mirrors: &[Value]) -> (Arc<Context>, Arc<Mutex<Apiserver>>) {
             tokio::time::sleep(Duration::from_millis(1)).await;
             let (code, answer) = lock(&apiserver).answer(&parts.method, parts.uri.path(), query, &body);
             let answer = Response::builder().status(code).body(Body::from(answer.to_string().into_bytes()));
-            Ok::<_, Infallible>(answer.unwrap())
+            Ok::<_, !>(answer.unwrap())
         }
     });
     let permit = Arc::new(WritePermit::default());

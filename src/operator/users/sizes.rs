@@ -89,7 +89,7 @@ impl Sizes {
         }
         let Ok((admin, _)) = members.connect().await else { return };
         let Ok(position) = admin.position().await else { return };
-        let before = self.last.as_ref().map(|last| last.position).unwrap_or_default();
+        let before = self.last.as_ref().map_or_default(|last| last.position);
         if (is_outdated || self.failure.is_some() || position.0 != before.0)
             && has_pause_passed(usage.measurement_interval(position.1.saturating_sub(before.1), is_urgent))
         {

@@ -211,7 +211,7 @@ pub(super) async fn sync_users(
         Ok(None) => Ok(issued.iter().all(|one| one.is_empty())),
         Err(why) => Err(why),
     };
-    let of_cluster = cluster.map(Cluster::circumstances).unwrap_or_default();
+    let of_cluster = cluster.map_or_default(Cluster::circumstances);
     let each = drafts.into_iter().map(|(user, found, draft)| {
         let circumstances = state.sizes.circumstances(&user.object, of_cluster);
         write_secret_and_status(context, user, found, circumstances, draft, recorded.as_ref().err())

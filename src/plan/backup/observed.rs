@@ -243,12 +243,12 @@ impl Run {
             };
             let result =
                 serde_json::from_str(&message).map_err(|_| if words.is_empty() { reason() } else { words });
-            End { at: end.finished_at.map(|at| at.0).unwrap_or_default(), result }
+            End { at: end.finished_at.map_or_default(|at| at.0), result }
         });
         // A Pod that exceeds its deadline, or is evicted, has no state of a container.
         let failed = status.phase.as_deref() == Some("Failed") && end.is_none();
         let failure = failed.then(|| End {
-            at: pod.creation_timestamp().map(|at| at.0).unwrap_or_default(),
+            at: pod.creation_timestamp().map_or_default(|at| at.0),
             result: Err(status
                 .message
                 .clone()

@@ -269,12 +269,12 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             let BackupMade { file, revision, keys, size, proof, encrypted, not_deleted, unreadable, .. } =
                 last;
             let encrypted = encrypted.map_or("", |is| if is { ", encrypted" } else { ", not encrypted" });
-            let not_deleted_note = not_deleted
-                .map(|why| format!(" Outdated files are NOT deleted: {}.", why.trim_end_matches('.')))
-                .unwrap_or_default();
-            let unreadable = unreadable
-                .map(|why| format!(" Older backups cannot be read ({}).", why.trim_end_matches('.')))
-                .unwrap_or_default();
+            let not_deleted_note = not_deleted.map_or_default(|why| {
+                format!(" Outdated files are NOT deleted: {}.", why.trim_end_matches('.'))
+            });
+            let unreadable = unreadable.map_or_default(|why| {
+                format!(" Older backups cannot be read ({}).", why.trim_end_matches('.'))
+            });
             let changes_note = match (is_continuous(task), observed.follows()) {
                 (false, _) => "",
                 (true, false) => " The changes since then are not kept yet.",

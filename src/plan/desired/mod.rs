@@ -250,7 +250,7 @@ impl Desired {
 
     /// The names and addresses that members' certificates cover in addition to those of the Services.
     pub fn extra_certificate_names(&self) -> Vec<String> {
-        let mut names = self.spec.access.as_ref().map(|access| access.names.clone()).unwrap_or_default();
+        let mut names = self.spec.access.as_ref().map_or_default(|access| access.names.clone());
         for Alias { service, hostnames } in self.aliases() {
             let hosts = hostnames.iter().map(|host| format!("{host}.{service}"));
             for host in hosts.chain([service.clone()]) {

@@ -57,7 +57,7 @@ pub(super) struct Parsed {
 
 /// The settings of a cluster for which the operator uses a fallback.
 pub fn invalid_settings(object: &EtcdCluster) -> Vec<InvalidSpec> {
-    Parsed::of(object, &mut object.spec.clone()).map(|parsed| parsed.invalid).unwrap_or_default()
+    Parsed::of(object, &mut object.spec.clone()).map_or_default(|parsed| parsed.invalid)
 }
 
 impl Parsed {

@@ -33,8 +33,7 @@ fn for_status<'a>(foreign: impl Iterator<Item = &'a ListedMember>) -> Vec<Foreig
             peer_url: entry
                 .peer_urls
                 .first()
-                .map(|url| url.chars().take(MAX_URL_LENGTH).collect())
-                .unwrap_or_default(),
+                .map_or_default(|url| url.chars().take(MAX_URL_LENGTH).collect()),
             learner: entry.learner,
         })
         .collect()

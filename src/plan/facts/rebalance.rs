@@ -111,7 +111,7 @@ pub(crate) fn is_needed(inputs: Inputs, member: &Member) -> bool {
 pub(crate) fn places_to_avoid(inputs: Inputs, volume: &Volume) -> Places {
     let running = RunningReplacement::waiting_for(inputs.observed, volume)
         .filter(|replacement| replacement.object.cause == ReplacementCause::SharesPlace);
-    running.map(|replacement| full(inputs, replacement.name)).unwrap_or_default()
+    running.map_or_default(|replacement| full(inputs, replacement.name))
 }
 
 /// The place that a member shares, and the other members there.

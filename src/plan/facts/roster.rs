@@ -262,7 +262,7 @@ impl<'a> Member<'a> {
             Remedy::Replace => ReplacementVolume::New,
             Remedy::Wait | Remedy::Ask => return None,
         };
-        let sentence = pod.last_exit.as_ref().map(GuardReport::sentence).unwrap_or_default();
+        let sentence = pod.last_exit.as_ref().map_or_default(GuardReport::sentence);
         let short: String = sentence.trim_end_matches('.').chars().take(MAX_ERROR_LENGTH).collect();
         Some((volume, format!("{}: {short}", failure.name())))
     }

@@ -35,7 +35,7 @@ pub(crate) fn must_move(inputs: Inputs, member: &str) -> Option<UnfitNode> {
         return Some(UnfitNode { name: name.clone(), why: Unfit::Cordoned });
     }
     let volume = observed.volumes.get(member).filter(|volume| is_ours(desired, volume));
-    let member_selector = volume.map(|volume| volume.node_selector.clone()).unwrap_or_default();
+    let member_selector = volume.map_or_default(|volume| volume.node_selector.clone());
     // Admission may add tolerations, so that the new Pod could be scheduled to the same node again.
     let tolerations = [desired.spec.placement.tolerations.as_slice(), &pod.tolerations].concat();
     let why = why_node_is_unfit(name, node, &desired.spec.placement, member_selector, &tolerations)?;

@@ -665,9 +665,9 @@ fn name_taken_finding(desired: &Desired, kind: ObjectKind, name: &str, found: &V
 
 /// The ConfigMap with the endpoints that applications write to. Its values are empty if they must write nowhere.
 fn active_map(desired: &Desired, input: Option<&SiteInput>) -> Value {
-    let endpoints = input.map(|input| input.service.join(",")).unwrap_or_default();
+    let endpoints = input.map_or_default(|input| input.service.join(","));
     let mut data = vec![
-        ("site", input.map(|input| input.site.name.clone()).unwrap_or_default()),
+        ("site", input.map_or_default(|input| input.site.name.clone())),
         ("endpoints", endpoints.clone()),
         ("ETCDCTL_ENDPOINTS", endpoints),
     ];

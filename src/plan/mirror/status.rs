@@ -104,7 +104,7 @@ fn finished_requests(
     agent: Option<&AgentStatus>,
 ) -> RequestsDone {
     let RequestsDone { verify, resync, writers_stopped, committed } = desired.done.clone();
-    let by_agent = agent.map(|agent| agent.done.clone()).unwrap_or_default();
+    let by_agent = agent.map_or_default(|agent| agent.done.clone());
     let is_active = status.term.is_some() && status.source.as_ref() == Some(&desired.spec.active);
     RequestsDone {
         verify: by_agent.verify.or(verify),
@@ -351,7 +351,7 @@ fn switchover_status(
     let step = match switch.result {
         Some(SwitchResult::Done) => DONE.to_owned(),
         Some(SwitchResult::Aborted) => "Aborted".to_owned(),
-        None => switch.steps.last().map(|step| step.name.clone()).unwrap_or_default(),
+        None => switch.steps.last().map_or_default(|step| step.name.clone()),
     };
     SwitchStatus {
         from: switch.from.clone(),
@@ -437,7 +437,7 @@ impl StatusInputs<'_> {
         let is_in_spec = self.desired.spec.gives_up.as_ref() == Some(&gives_up(failover));
         let lost = &failover.site;
         let remaining = &self.desired.other(&failover.site).name;
-        let gap = self.failover_gap_advice.as_ref().map(|gap| format!(" {gap}")).unwrap_or_default();
+        let gap = self.failover_gap_advice.as_ref().map_or_default(|gap| format!(" {gap}"));
         (!is_in_spec).then(|| format!(
             "To go on at {remaining} without {lost}, commit `active: {remaining}` and `{failover}`, or run: kubectl quorate \
              mirror switch {} --gives-up {lost}. Writes that only {lost} has will be missing.{gap}",

@@ -109,12 +109,7 @@ impl Guests {
 
 /// The host of a member's first peer URL.
 pub fn host(member: &ListedMember) -> String {
-    member
-        .peer_urls
-        .first()
-        .and_then(|url| Address::of_url(url))
-        .map(|address| address.name)
-        .unwrap_or_default()
+    member.peer_urls.first().and_then(|url| Address::of_url(url)).map_or_default(|address| address.name)
 }
 
 /// The client URL that leads to this member alone. A member has none before its first start; then it is guessed from the peer URL.

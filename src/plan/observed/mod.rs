@@ -267,8 +267,8 @@ impl Observed {
     /// etcd's alarms, with the names of the members.
     pub fn alarms(&self) -> Vec<(String, quorate_etcd::survey::Alarm)> {
         let quorum = self.serving().find_map(|answer| answer.quorum.as_ref());
-        quorum
-            .map(|quorum| quorum.alarms.iter().map(|(id, alarm)| (self.name_of(*id), *alarm)).collect())
-            .unwrap_or_default()
+        quorum.map_or_default(|quorum| {
+            quorum.alarms.iter().map(|(id, alarm)| (self.name_of(*id), *alarm)).collect()
+        })
     }
 }

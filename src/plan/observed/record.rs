@@ -185,7 +185,7 @@ impl Record {
         if self.cluster_id.is_some() {
             return self.members.keys().cloned().collect();
         }
-        let serials = self.bootstrap.as_ref().map(|bootstrap| bootstrap.serials.clone()).unwrap_or_default();
+        let serials = self.bootstrap.as_ref().map_or_default(|bootstrap| bootstrap.serials.clone());
         serials.into_iter().map(|serial| names::member(cluster, serial)).collect()
     }
 }

@@ -84,7 +84,7 @@ impl Replacement {
             name: object.name_any(),
             resource_version: object.resource_version().unwrap_or_default(),
             generation: object.metadata.generation.unwrap_or_default(),
-            created: object.creation_timestamp().map(|at| at.0).unwrap_or_default(),
+            created: object.creation_timestamp().map_or_default(|at| at.0),
             deleting: object.metadata.deletion_timestamp.is_some(),
             cause: ReplacementCause::of(object),
             why: object.annotations().get(names::WHY).cloned(),

@@ -106,7 +106,7 @@ impl Voter {
     /// How new the voter's data are: the Raft term and index. The term comes first, because a former leader may have many entries
     /// that the majority has replaced. Without a whole log, the database has about what the operator last saw applied.
     fn position(&self) -> (i64, i64) {
-        let read = self.data().map(|data| (data.term, data.index)).unwrap_or_default();
+        let read = self.data().map_or_default(|data| (data.term, data.index));
         let seen = self.status.raft_term.zip(self.status.raft_index).unwrap_or_default();
         if self.is_whole() { read } else { read.max(seen) }
     }

@@ -34,11 +34,7 @@ fn volume_overrides<'a>(replacement: &RunningReplacement<'a>) -> volumes::Volume
     volumes::VolumeOverrides {
         replaces: Some(replacement.id),
         storage: spec.storage.as_ref(),
-        node_selector: spec
-            .placement
-            .as_ref()
-            .map(|placement| placement.node_selector.clone())
-            .unwrap_or_default(),
+        node_selector: spec.placement.as_ref().map_or_default(|placement| placement.node_selector.clone()),
     }
 }
 

@@ -21,7 +21,7 @@ impl ClientCa {
         let signer = &authority.client;
         Self {
             pair: signer.pair.clone(),
-            chain: signer.old.as_ref().map(|(_, cross)| cross.clone()).unwrap_or_default(),
+            chain: signer.old.as_ref().map_or_default(|(_, cross)| cross.clone()),
             trust: signer.trust(authority.stage),
             ends: authority.ends,
         }

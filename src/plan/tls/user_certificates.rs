@@ -19,7 +19,6 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
 use pem::Pem;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -457,7 +456,11 @@ fn why_refused(
     roots.add_parsable_certificates(authorities.iter().cloned());
     let seconds = u64::try_from(now.as_second()).unwrap_or_default();
     let now = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-    let provider = default_provider();
+    #[expect(
+        deprecated,
+        reason = "ring lacks a post-quantum key exchange, and only signatures are checked here"
+    )]
+    let provider = rustls::crypto::ring::default_provider();
     let verified = if one.use_ == Use::Server {
         let algorithms = provider.signature_verification_algorithms.all;
         ParsedCertificate::try_from(leaf).and_then(|leaf| {

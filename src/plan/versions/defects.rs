@@ -88,7 +88,7 @@ mod tests {
             serde_json::from_value(json!({"metadata": {"name": "main"}, "spec": spec, "status": status}))
                 .unwrap();
         let known = KnownDefects::of(&cluster.spec, cluster.status.as_ref().unwrap());
-        known.map(|known| format!("{} {}", known.problem(), known.remedy(&cluster).0)).unwrap_or_default()
+        known.map_or_default(|known| format!("{} {}", known.problem(), known.remedy(&cluster).0))
     }
 
     #[test]

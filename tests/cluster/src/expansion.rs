@@ -1,8 +1,6 @@
 //! Expands volumes as a CSI driver's resizer and the kubelet do together. A mounted ext4 cannot grow without a capability that many
 //! containers lack, so these volumes are in memory.
 
-#![expect(clippy::indexing_slicing, reason = "what a JSON value lacks is null")]
-
 use std::path::Path;
 
 use anyhow::{Context, Result};

@@ -20,8 +20,6 @@
 //! - Addresses are from 198.18.0.0/15, the range that RFC 2544 reserves for benchmarks.
 //! - Links are cut with iptables and slowed down with `tc tbf`, since not every kernel has netem.
 
-#![expect(clippy::print_stderr, clippy::print_stdout, reason = "a command-line tool tells what it does")]
-
 mod audit;
 mod certificates;
 mod checkpoint;

@@ -409,7 +409,9 @@ pub(crate) struct Go {
 
 impl Go {
     /// The oldest one that builds the modules in `programs/`.
-    const OLDEST: (u32, u32) = (1, 26);
+    const OLDEST: (u32, u32) = (1, 27);
+    /// conda-forge's Go is too old, and fetches this release from the proxy of Go modules.
+    const TOOLCHAIN: &str = "go1.27.3";
 
     /// The machine's own or, if that is missing or too old, one that is downloaded into the cache.
     pub(crate) fn find() -> Result<Self> {
@@ -429,7 +431,7 @@ impl Go {
         let mut command = Command::new(self.root.as_ref().map_or("go".into(), |root| root.join("bin/go")));
         if let Some(root) = &self.root {
             // GOROOT may name the machine's older Go, and conda-forge's would call conda-forge's C compiler.
-            command.env("GOROOT", root).env("CC", "gcc");
+            command.env("GOROOT", root).env("CC", "gcc").env("GOTOOLCHAIN", Self::TOOLCHAIN);
         }
         command.env("GOWORK", "off");
         command
@@ -522,7 +524,7 @@ fn add_files(hash: &mut Sha256, directory: &Path) -> Result<()> {
     let mut files: Vec<PathBuf> = fs::read_dir(directory)?.flatten().map(|entry| entry.path()).collect();
     files.sort();
     for file in files {
-        hash.update(file.file_name().map(|name| name.as_encoded_bytes().to_vec()).unwrap_or_default());
+        hash.update(file.file_name().map_or_default(|name| name.as_encoded_bytes().to_vec()));
         if file.is_dir() {
             add_files(hash, &file)?;
         } else {
@@ -565,7 +567,7 @@ mod tests {
 
     #[test]
     fn the_version_of_go_is_read() {
-        assert_eq!(parse_version("go version go1.26.8 linux/amd64"), Some((1, 26)));
+        assert_eq!(parse_version("go version go1.27.3 linux/amd64"), Some((1, 27)));
         assert!(parse_version("go version go1.9 linux/amd64") < Some(Go::OLDEST));
         assert_eq!(parse_version("command not found"), None);
     }

@@ -7,8 +7,6 @@
 //! (kubernetes-sigs/sig-storage-lib-external-provisioner): a claim for which the scheduler has chosen a node gets a
 //! volume there, and a volume whose claim is gone is removed.
 
-#![expect(clippy::indexing_slicing, reason = "what a JSON value lacks is null")]
-
 use std::fs;
 use std::io::BufReader;
 use std::os::unix::fs::PermissionsExt;

@@ -147,7 +147,7 @@ impl Plan {
         stop: &AtomicBool,
         tally: &mut Tally,
     ) -> Result<Checkpoint> {
-        let mut checkpoint = self.checkpoint.as_deref().map(Checkpoint::load).unwrap_or_default();
+        let mut checkpoint = self.checkpoint.as_deref().map_or_default(Checkpoint::load);
         if !checkpoint.passed.is_empty() {
             let count = u64::try_from(checkpoint.passed.len())?;
             println!("{count} stories have passed before, on the same content");

@@ -34,8 +34,7 @@ impl Seen {
     pub(crate) fn figures(self, medians: Option<(u64, u64)>) -> String {
         let [pause, silence] =
             [self.pause, self.silence].map(|time| Duration::from_millis(time).as_secs_f64());
-        let medians =
-            medians.map(|(before, during)| format!("; median {before} → {during} ms")).unwrap_or_default();
+        let medians = medians.map_or_default(|(before, during)| format!("; median {before} → {during} ms"));
         format!("pause {pause:.1} s; watch {silence:.1} s; leases lost {}{medians}", self.leases_lost)
     }
 }

@@ -252,7 +252,7 @@ async fn a_slow_follower_without_clients_keeps_its_pod() {
 
 /// Writes one key again and again, also after errors. Never returns.
 async fn keep_writing(etcd: &mut Etcd, interval: Duration) {
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         drop(tokio::time::timeout(TURN, etcd.put("key", number.to_string(), None)).await);
         tokio::time::sleep(interval).await;
     }

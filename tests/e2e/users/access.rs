@@ -62,7 +62,7 @@ async fn a_deleted_user_gets_no_answer_whatever_happens_to_its_cluster() {
                 if is_in_service(home).await && let Some(mut etcd) = client(home, "main", &newer).await {
                     let answer = tokio::time::timeout(Duration::from_secs(2), etcd.put("/app/newer", "", None)).await;
                     let error = answer.ok().and_then(|answer| answer.inspect(|_| writes.set(writes.get() + 1)).err());
-                    let error = error.map(|error| error.to_string()).unwrap_or_default();
+                    let error = error.map_or_default(|error| error.to_string());
                     assert!(!error.contains("permission denied") && !error.contains("authentication failed"), "{error}");
                 }
                 tokio::time::sleep(Duration::from_millis(100)).await;

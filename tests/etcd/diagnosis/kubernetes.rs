@@ -58,7 +58,7 @@ async fn the_resource_the_writer_and_the_changes_are_named() {
 
     let leases = Api::<Lease>::namespaced(client.clone(), "shop");
     let hot = async {
-        for number in 0.. {
+        for number in 0..i32::MAX {
             let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "hot"}, "spec": {"leaseTransitions": number}});
             leases.patch("hot", &PatchParams::apply("test"), &Patch::Apply(lease)).await.unwrap();
         }

@@ -56,7 +56,7 @@ fn live(row: &Value) -> [Value; 2] {
 /// Writes below `/hot/` until it is dropped.
 async fn hot_writer(etcd: &Etcd) {
     let mut client = etcd.client().await;
-    for number in 0.. {
+    for number in 0..i32::MAX {
         client.put(if number % 4 == 0 { "/calm/k" } else { "/hot/k" }, "value", None).await.unwrap();
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

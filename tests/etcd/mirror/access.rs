@@ -65,7 +65,7 @@ async fn tokens_end_and_passwords_change_without_an_end_of_the_mirror() {
         alike(&pair.source, "/a/", &pair.target, "/a/").await;
     }
     assert!(mirror.is_running());
-    assert!(mirror.metric("resyncs_total").await == 0.0);
+    assert_eq!(mirror.metric("resyncs_total").await, 0.0);
 }
 
 /// Case 22: every new user invalidates the existing signed tokens. Users are added at every point of a reconnect: while
@@ -102,7 +102,7 @@ async fn signed_tokens_that_end_at_any_point_are_asked_for_anew() {
     println!("measured: tokens refused {refused} times, {watches} times at the opening of a watch");
     assert!(refused > 0, "no token was refused: {said}");
     assert!(mirror.is_running());
-    assert!(mirror.metric("resyncs_total").await == 0.0);
+    assert_eq!(mirror.metric("resyncs_total").await, 0.0);
     alike(&pair.source, "/a/", &pair.target, "/a/").await;
     let histories = (recorded[0].all(&pair.source.etcd).await, recorded[1].all(&pair.target.etcd).await);
     let mine = |key: &[u8]| key.starts_with(b"/a/");
@@ -131,7 +131,7 @@ async fn certificates_are_renewed_under_a_running_mirror() {
         level(&pair.source, &pair.target).await;
     }
     assert!(mirror.is_running());
-    assert!(mirror.metric("resyncs_total").await == 0.0);
+    assert_eq!(mirror.metric("resyncs_total").await, 0.0);
     alike(&pair.source, "", &pair.target, "").await;
     let histories = (recorded[0].all(&pair.source.etcd).await, recorded[1].all(&pair.target.etcd).await);
     judge(&histories.0, &histories.1, |key| Some(key.to_vec()), |_| true);

@@ -173,7 +173,7 @@ async fn goes_on_saying(agent: &Mirror, reason: ProblemReason) {
     }
     let lines = agent.said().lines().count() - before;
     assert!(lines < LOOKS / 4, "{lines} lines in {LOOKS} looks: {}", agent.said());
-    assert!(agent.metric("target_writable").await == 0.0);
+    assert_eq!(agent.metric("target_writable").await, 0.0);
 }
 
 /// Case 26: the target can be read all the time.
@@ -295,7 +295,7 @@ async fn stopped_writers_are_confirmed_for_one_switch_and_checked() {
     level(&pair.source, &pair.target).await;
     let mut client = pair.source.etcd.client().await;
     let writer = tokio::spawn(async move {
-        for number in 0.. {
+        for number in 0..i32::MAX {
             client.put("/k/written", number.to_string(), None).await.unwrap();
             super::pass(Duration::from_millis(50)).await;
         }

@@ -116,7 +116,7 @@ async fn a_history_to_catch_up_with_is_taken_up_where_it_was_left() {
     pair.target.distance(Duration::ZERO);
     let mirror = Mirror::start(&pair.source, &pair.target, &[]);
     level(&pair.source, &pair.target).await;
-    assert!(mirror.metric("resyncs_total").await == 0.0);
+    assert_eq!(mirror.metric("resyncs_total").await, 0.0);
     alike(&pair.source, "", &pair.target, "").await;
     recorded.judge(&pair).await;
 }
@@ -138,7 +138,7 @@ async fn a_history_of_large_values_is_caught_up_with_in_bounded_memory() {
     let peak = mirror.peak();
     println!("measured: 200 MB of history in one answer, {peak} MiB at most");
     alike(&pair.source, "", &pair.target, "").await;
-    assert!(mirror.metric("resyncs_total").await == 0.0);
+    assert_eq!(mirror.metric("resyncs_total").await, 0.0);
     assert!(peak < MEMORY, "{peak} MiB");
 }
 

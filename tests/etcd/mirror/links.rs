@@ -203,7 +203,7 @@ async fn a_transaction_that_comes_after_its_own_repetition_changes_nothing() {
         came = came || comes_late(&pair).await;
     }
     assert!(came, "nothing was late");
-    assert!(mirror.metric("resyncs_total").await == 0.0);
+    assert_eq!(mirror.metric("resyncs_total").await, 0.0);
     let histories = (recorded[0].all(&pair.source.etcd).await, recorded[1].all(&pair.target.etcd).await);
     judge(&histories.0, &histories.1, |key| Some(key.to_vec()), |_| true);
 }

@@ -28,8 +28,6 @@
 //!
 //! `cargo verify --full` gives the cases 4, 24, 35 and 36 their full lengths.
 
-#![expect(clippy::print_stdout, reason = "what a case measured is told with its result")]
-
 mod abandoned;
 mod access;
 mod agent;

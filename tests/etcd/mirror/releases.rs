@@ -241,7 +241,7 @@ async fn several_prefixes_with_a_narrow_role_are_followed_or_refused_by_an_old_s
     }
     level(&pair.source, &pair.target).await;
     assert_eq!(held(&pair.target, "").await.len(), 201);
-    assert!(mirror.metric("resyncs_total").await == 0.0);
+    assert_eq!(mirror.metric("resyncs_total").await, 0.0);
     mirror.kill();
 
     let version = pair.source.client().await.status().await.unwrap().version().to_owned();

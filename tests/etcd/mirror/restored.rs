@@ -256,7 +256,7 @@ async fn both_sides_are_upgraded_under_a_running_mirror() {
         pair.target.etcd.is_all(minor).await;
     }
     alike(&pair.source, "/k/", &pair.target, "/k/").await;
-    assert!(mirror.metric("resyncs_total").await == 0.0);
+    assert_eq!(mirror.metric("resyncs_total").await, 0.0);
 }
 
 /// Case 34: etcd before 3.4.31, 3.5.13 and 3.6.2 may report progress before it sends the events.

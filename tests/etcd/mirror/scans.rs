@@ -156,6 +156,6 @@ async fn a_slow_target_slows_the_mirror_and_not_its_memory() {
     );
     assert!(behind > f64::from(writes) / 4.0 && old > length.as_secs_f64() / 4.0, "the target was not slow");
     assert!(peak < MEMORY, "{peak} MiB");
-    assert!(mirror.metric("resyncs_total").await == 0.0);
+    assert_eq!(mirror.metric("resyncs_total").await, 0.0);
     alike(&pair.source, "", &pair.target, "").await;
 }

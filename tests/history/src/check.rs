@@ -130,7 +130,7 @@ pub fn check(history: &History) -> Verdict {
 }
 
 fn which(history: &History, operation: usize) -> Which {
-    let words = history.operations.get(operation).map(ToString::to_string).unwrap_or_default();
+    let words = history.operations.get(operation).map_or_default(ToString::to_string);
     Which { operation, words }
 }
 

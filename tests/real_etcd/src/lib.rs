@@ -5,13 +5,7 @@
 //! throttles, holds, cuts and forgets connections. [`Side`] is a cluster with a proxy in front of each member, and
 //! [`Pair`] has two of them. Everything ends with its value; processes are ended by their ID.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    clippy::missing_panics_doc,
-    reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
-)]
+#![expect(clippy::missing_panics_doc, reason = "a test that cannot go on panics")]
 
 mod certificates;
 pub mod conformance;

@@ -79,7 +79,7 @@ pub(super) fn of_resize(request: &Request) -> Option<String> {
 /// The apiserver's message about a missing right.
 pub(super) fn lacks(request: &Request, verb: &str) -> String {
     let (group, resource) = place(request.kind, request.status);
-    let about = request.name.as_ref().map(|name| format!(" \"{name}\"")).unwrap_or_default();
+    let about = request.name.as_ref().map_or_default(|name| format!(" \"{name}\""));
     format!(
         r#"{resource}{about} is forbidden: User "system:serviceaccount:quorate-system:quorate-operator" cannot {verb} resource "{resource}" in API group "{group}""#
     )

@@ -85,7 +85,7 @@ impl Etcd {
 
     /// The keys that a process has applied.
     pub(crate) fn keys(&self, process: &str) -> BTreeSet<u64> {
-        self.get(process).map(|process| process.data.store.keys.clone()).unwrap_or_default()
+        self.get(process).map_or_default(|process| process.data.store.keys.clone())
     }
 
     /// `MemberAdd` of a learner.

@@ -305,7 +305,7 @@ fn orphaned_fence_advice(cluster: &EtcdCluster, id: &str) -> String {
 
 fn last_repair(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
     let RepairsStatus { counts, last } = status.repairs.as_ref()?;
-    let age = last.time.parse().map(|time| format!(", {} ago", style.since(time))).unwrap_or_default();
+    let age = last.time.parse().map_or_default(|time| format!(", {} ago", style.since(time)));
     let total = counts.values().copied().fold(0, i64::saturating_add);
     let others = if total > 1 { format!("; the last of {total}") } else { String::new() };
     Some(strip_control_characters(&format!("{last}{age}{others}")))
@@ -364,10 +364,7 @@ fn members_table(status: &EtcdClusterStatus, style: &Style) -> String {
     for member in &all_members(status) {
         let mut row = member_row(member, status);
         if has_messages {
-            row.push((
-                member.message.as_deref().map(strip_control_characters).unwrap_or_default(),
-                Ink::Plain,
-            ));
+            row.push((member.message.as_deref().map_or_default(strip_control_characters), Ink::Plain));
         }
         rows.push(row);
     }

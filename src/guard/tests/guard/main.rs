@@ -4,7 +4,7 @@
     clippy::unwrap_used,
     clippy::indexing_slicing,
     clippy::panic,
-    reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
+    reason = "a test that cannot go on panics"
 )]
 
 mod boots;

@@ -295,7 +295,7 @@ fn verdict(config: &Config, volume: &Volume) -> String {
         Decision::StartAfterCleaning(_) => "StartAfterCleaning".to_owned(),
         Decision::Wipe(_) => "Wipe".to_owned(),
         Decision::Refuse(refusal) => {
-            assert!(!refusal.sentence.is_empty());
+            assert_ne!(refusal.sentence, "");
             refusal.cause.to_string()
         }
     }

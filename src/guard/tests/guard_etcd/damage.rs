@@ -59,7 +59,7 @@ fn real_etcd_agrees() {
         let damaged: [(Change<'_>, bool); 4] = [
             (&|bytes| flip(bytes, middle + 30..middle + 31), false),
             (&|bytes| flip(bytes, begin + 4000..begin + 4001), false),
-            (&|bytes| bytes.truncate(0), false),
+            (&Vec::clear, false),
             // One flipped bit in a length: etcd cuts the log there, and loses everything acknowledged after it.
             (&|bytes| bytes[middle + 5] ^= 1, true),
         ];

@@ -61,7 +61,7 @@ fn as_process_1_it_reaps_orphans_and_still_sees_the_end_of_etcd() {
     let mut guard = 0;
     wait_until("the orphans are the guard's", || {
         guard = children(unshare.id()).first().map_or(0, |(id, _)| *id);
-        let of_guard = u32::try_from(guard).map(children).unwrap_or_default();
+        let of_guard = u32::try_from(guard).map_or_default(children);
         of_guard.len() == 11
     });
     wait_until("they are reaped", || {

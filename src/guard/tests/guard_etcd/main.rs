@@ -1,10 +1,6 @@
 //! The guard against real etcd on loopback, and as process 1. `cargo cluster programs` provides etcd.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
-)]
+#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on panics")]
 
 mod boots;
 mod damage;

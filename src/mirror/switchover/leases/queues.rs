@@ -119,7 +119,7 @@ impl RecordedOrder {
             if queue.len() > MAX_QUEUE_LENGTH {
                 continue;
             }
-            let recorded = self.queues.get(&shown(prefix)).map(Vec::as_slice).unwrap_or_default();
+            let recorded = self.queues.get(&shown(prefix)).map_or_default(Vec::as_slice);
             queue.sort_by_key(|contender| {
                 let place = recorded.iter().position(|lease| *lease == contender.lease);
                 match place {

@@ -30,7 +30,7 @@ pub(super) fn concerns_blocked_member(
         |name: &str| incomplete_objects.contains(&(ObjectKind::PersistentVolumeClaim, name.to_owned()));
     let name_of = |id: &MemberId| {
         let known = observed.record.members.iter().find(|(_, member)| *member == id);
-        known.map(|(name, _)| name.as_str()).unwrap_or_default()
+        known.map_or_default(|(name, _)| name.as_str())
     };
     match step {
         Step::DeletePod(precondition) | Step::Restart(precondition) | Step::DeleteVolume(precondition, _) => {

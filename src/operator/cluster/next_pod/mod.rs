@@ -128,7 +128,7 @@ async fn known_needs(context: &Context, desired: &Desired) -> Option<KnownNeeds>
         Ok(missing) => missing,
         Err(error) => {
             tracing::warn!(error = %chain(&error), "cannot check the objects that the members' Pods need");
-            before.map(|known| known.missing).unwrap_or_default()
+            before.map_or_default(|known| known.missing)
         }
     };
     let known = KnownNeeds { at: context.now(), generation: desired.generation, missing, unreadable };

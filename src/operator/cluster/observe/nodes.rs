@@ -199,7 +199,7 @@ pub(super) async fn list_candidate_nodes(
     }
     let api: Api<Node> = Api::all(context.client.clone());
     let parameters = with_labels(&desired.spec.placement.node_selector).limit(MAX_CANDIDATE_NODES);
-    let nodes = read("Nodes", api.list(&parameters)).await.map(|nodes| nodes.items).unwrap_or_default();
+    let nodes = read("Nodes", api.list(&parameters)).await.map_or_default(|nodes| nodes.items);
     Some(nodes.iter().map(|node| (node.name_any(), NodeState::of(node))).collect())
 }
 

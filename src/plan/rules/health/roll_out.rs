@@ -218,7 +218,7 @@ pub(super) enum RollOut<'a> {
 }
 
 fn next_waits(wait: Option<&Wait>) -> String {
-    wait.map(|wait| format!(" The next restart waits, because {wait}.")).unwrap_or_default()
+    wait.map_or_default(|wait| format!(" The next restart waits, because {wait}."))
 }
 
 /// The kubelet's message in parentheses, or nothing if it is empty.

@@ -79,8 +79,7 @@ fn without_member_list(summary: &Summary) -> Option<Statement> {
         && summary.stalled().is_none()
     {
         let rest = finding_with(ClusterReason::MembershipRefused)
-            .map(|refused| format!(" {}", refused.message))
-            .unwrap_or_default();
+            .map_or_default(|refused| format!(" {}", refused.message));
         return Some(statement_of(
             ALL_MEMBERS_HEALTHY,
             false,

@@ -1,6 +1,6 @@
 module quorate.dev/test/addons
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/fluxcd/kustomize-controller

@@ -1,6 +1,6 @@
 module quorate.dev/test/helm
 
-go 1.26.0
+go 1.27.0
 
 tool helm.sh/helm/v4/cmd/helm
 

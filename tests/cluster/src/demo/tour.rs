@@ -3,8 +3,6 @@
 //! **Invariant:** every result that is printed was read from Kubernetes or etcd, and a step fails without its result. Only
 //! objects in the demo's own namespace are edited or damaged.
 
-#![expect(clippy::indexing_slicing, reason = "what a JSON value lacks is null")]
-
 use std::fs;
 use std::time::{Duration, Instant};
 

@@ -85,7 +85,7 @@ async fn an_apiserver_leaves_a_member_whose_disk_stalls_and_a_busy_member_is_not
 /// Writes ten times a second. Never returns.
 async fn write(maps: &kube::Api<ConfigMap>, writes: &RefCell<Writes>) {
     let mut last = Instant::now();
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "one"}, "data": {"number": number.to_string()}});
         let is_written = maps.patch("one", &PatchParams::apply("e2e"), &Patch::Apply(object)).await.is_ok();
         writes.replace_with(|writes| Writes {

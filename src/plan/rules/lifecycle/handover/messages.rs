@@ -24,7 +24,7 @@ pub(super) enum Stage<'a> {
     Leaves(&'a str),
     #[error(r#"Members run beside the guests, which alone keep quorum. To go on: kubectl patch ec {cluster} --type=merge -p '{{"spec":{{"handover":{{"goal":"Take"}}}}}}'. Give calls the handover off."#, cluster = in_namespace(&.0.name, .0))]
     Trying(&'a Desired),
-    #[error("Stop {guest}, and no other{}.{}", .command.as_ref().map(|command| format!(": {command}")).unwrap_or_default(), if *.is_last { LAST_GUEST_WARNING } else { "" })]
+    #[error("Stop {guest}, and no other{}.{}", .command.as_ref().map_or_default(|command| format!(": {command}")), if *.is_last { LAST_GUEST_WARNING } else { "" })]
     Stop { guest: &'a str, command: Option<String>, is_last: bool },
     #[error(
         "The next guest is named when DNS has the members under the name {0}, which takes up to a minute because of caches. If it takes much longer, DNS ignores EndpointSlices, as kube-dns does: give the clients the Service's name in place of the Pods' names, and remove hostnames from spec.access.aliases."
@@ -73,7 +73,7 @@ fn in_namespace(name: &str, desired: &Desired) -> String {
 
 /// The first error of a guest in parentheses, or nothing.
 fn first_guest_error(why: Option<&str>) -> String {
-    why.map(|why| format!(" ({why})")).unwrap_or_default()
+    why.map_or_default(|why| format!(" ({why})"))
 }
 
 impl From<Stage<'_>> for Finding {

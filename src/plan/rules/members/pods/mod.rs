@@ -54,11 +54,11 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         });
         return;
     }
-    let leaving = roster.map(next_leaving_voters).unwrap_or_default();
+    let leaving = roster.map_or_default(next_leaving_voters);
     for name in &names {
         plan_member(&Instance::of(inputs, roster, &leaving, name), plan);
     }
-    for name in roster.map(waiting_for_their_turn).unwrap_or_default() {
+    for name in roster.map_or_default(waiting_for_their_turn) {
         plan_member(&Instance::of(inputs, roster, &leaving, &name), plan);
     }
 }

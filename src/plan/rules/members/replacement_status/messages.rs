@@ -105,7 +105,7 @@ impl fmt::Display for Accepted<'_> {
             }
             _ => "it leaves, then another joins with a new volume",
         };
-        let why = why.map(|why| format!(" ({why})")).unwrap_or_default();
+        let why = why.map_or_default(|why| format!(" ({why})"));
         let wait =
             no_node.as_ref().map(|why| format!(" {why} The new member waits for one until spec.timeLimit."));
         let wait = wait.unwrap_or_default();
