@@ -6,7 +6,6 @@
 //! - An upgrade changes no permission. A site that began to follow under format 5 stays as it is until `fence` is edited. The key
 //!   `unfenced` has the setting with which the first newer agent found it.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate_report::mirror::config::{AgentConfig, Fence};
@@ -27,7 +26,7 @@ const FENCE_CHECK_INTERVAL: Duration = Duration::from_mins(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 impl Agent {
-    pub(super) async fn keep_follower_fenced(&self, config: &AgentConfig, id: &MirrorId) -> Infallible {
+    pub(super) async fn keep_follower_fenced(&self, config: &AgentConfig, id: &MirrorId) -> ! {
         let follower = config.other(&config.active);
         let mut checked = None;
         let mut check_at = Instant::now();

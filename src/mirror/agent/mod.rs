@@ -18,6 +18,7 @@ pub mod file;
 pub(crate) mod follower_fence;
 mod handover;
 pub mod ignored;
+mod logins;
 pub mod next_action;
 mod observer;
 mod opening;

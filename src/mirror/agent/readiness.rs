@@ -1,7 +1,6 @@
 //! Keeps a mirror ready for a switch: checks regularly what would refuse one, and pads the follower.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate_client::error::{EtcdError, classify};
@@ -59,7 +58,7 @@ impl Alarm {
 
 impl Agent {
     /// Checks whether a switch would be refused, whenever both sites answer.
-    pub(super) async fn check_readiness(&self, config: &AgentConfig) -> Infallible {
+    pub(super) async fn check_readiness(&self, config: &AgentConfig) -> ! {
         let mut last_check: Option<(u64, Instant)> = None;
         loop {
             tokio::time::sleep(GAP_CHECK_INTERVAL).await;
@@ -152,9 +151,9 @@ impl Agent {
         config: &AgentConfig,
         id: &MirrorId,
         adds_margin: &Cell<bool>,
-    ) -> Infallible {
+    ) -> ! {
         if !config.raises_revisions() {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
         let follower = config.other(&config.active);
         let logins = self.logins(config, id, follower);

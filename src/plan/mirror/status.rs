@@ -105,7 +105,7 @@ fn finished_requests(
     agent: Option<&AgentStatus>,
 ) -> RequestsDone {
     let RequestsDone { verify, resync, writers_stopped, committed } = desired.done.clone();
-    let by_agent = agent.map(|agent| agent.done.clone()).unwrap_or_default();
+    let by_agent = agent.map_or_default(|agent| agent.done.clone());
     let is_active = status.term.is_some() && status.source.as_ref() == Some(&desired.spec.active);
     RequestsDone {
         verify: by_agent.verify.or(verify),
@@ -364,7 +364,7 @@ fn switchover_status(
     let step = match switch.result {
         Some(SwitchResult::Done) => DONE.to_owned(),
         Some(SwitchResult::Aborted) => "Aborted".to_owned(),
-        None => switch.steps.last().map(|step| step.name.clone()).unwrap_or_default(),
+        None => switch.steps.last().map_or_default(|step| step.name.clone()),
     };
     SwitchStatus {
         from: switch.from.clone(),
