@@ -91,7 +91,7 @@ async fn let_in(side: &Side) {
 async fn many_keys(keys: usize, waits: &mut Vec<Wait>) {
     for revisions in [Revisions::Independent, Revisions::Rising] {
         let (pair, mut file) = guarded().await;
-        file.change(|config| config.revisions = revisions);
+        file.change(|config| config.revisions = Some(revisions));
         pair.source.etcd.fill("/k/many/", keys, 100).await;
         let mut agent = Switcher::start(file);
         agent.follows(0).await;

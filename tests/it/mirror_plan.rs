@@ -73,6 +73,7 @@ fn streaming() -> AgentStatus {
         name: name.to_owned(),
         cluster_id: Some(id.to_owned()),
         reachable: true,
+        fenced: false,
         message: None,
     };
     AgentStatus {

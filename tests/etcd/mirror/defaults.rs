@@ -7,7 +7,8 @@ use quorate_mirror::agent::config::{ClientsRestart, Fence};
 use quorate_mirror::agent::status::{AgentStatus, Confirmation, ProblemReason};
 use quorate_mirror::config::MirrorId;
 use quorate_mirror::store::checkpoint::SiteRecord;
-use quorate_real_etcd::{Pair, Side, until};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Pair, Side};
 
 use super::agent::{problem, until_it_says};
 use super::sites::Sites;

@@ -259,7 +259,7 @@ async fn all_leased_keys_expire_after_a_promotion_however_many_there_are() {
     assert_eq!(super::ended(&pair.source, &pair.target, &["--once"]).await.code, Some(0));
     let mut target = pair.target.client().await;
     let holding_leases = MirrorId::new("default").unwrap().holding_leases();
-    let former = holding_leases.all().last().unwrap();
+    let former = holding_leases.of_classes([])[0];
     let options = LeaseGrantOptions::new().with_id(former);
     target.lease_grant(9_000_000_000, Some(options)).await.unwrap();
     for first in (0..KEYS).step_by(100) {

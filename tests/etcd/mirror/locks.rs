@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{Client, GetOptions, LeaseGrantOptions, PutOptions, SortOrder, SortTarget};
 use futures::StreamExt as _;
-use quorate_mirror::agent::config::{Fence, LeasePolicy, Revisions};
+use quorate_mirror::agent::config::{Fence, LeasePolicy};
 use quorate_mirror::agent::status::{AgentStatus, Readiness};
 use quorate_real_etcd::programs::{Running, until, until_within};
 use quorate_real_etcd::{Pair, Settings, Side};

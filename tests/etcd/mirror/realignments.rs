@@ -24,7 +24,7 @@ async fn keys(side: &Side) -> BTreeSet<Vec<u8>> {
 }
 
 /// A pair that has switched to `b` and back. Each period has a key of its own, which is deleted in the next one.
-async fn after_a_drill(revisions: Revisions) -> Sites {
+async fn after_a_drill(revisions: Option<Revisions>) -> Sites {
     let (pair, file) = guarded().await;
     pair.source.etcd.put("/k/period 0", "1").await;
     pair.target.etcd.put("/k/period 0", "1").await;
@@ -84,7 +84,7 @@ async fn follow_advice(sites: &mut Sites) -> u64 {
     deletes
 }
 
-async fn restore_and_follow_advice(restored: usize, backup: &str, revisions: Revisions) {
+async fn restore_and_follow_advice(restored: usize, backup: &str, revisions: Option<Revisions>) {
     let mut sites = after_a_drill(revisions).await;
     // So that no agent changes anything before the keys are counted.
     sites.cut(true);
@@ -138,7 +138,7 @@ async fn the_follower_is_restored_from_when_it_was_active() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_plan_for_a_site_without_records_says_how_to_keep_the_other_sites_data() {
-    let mut sites = after_a_drill(Revisions::Independent).await;
+    let mut sites = after_a_drill(Some(Revisions::Independent)).await;
     let kept = keys(sites.side(1)).await;
     sites.side_mut(0).etcd.restore(BACKUPS[0], &[]).await;
     let planned = until_it_says(sites.agent(0), "its plan", |said| said.plan.is_some()).await;
@@ -203,7 +203,8 @@ async fn with_local_keys() -> (Pair, File, Mirror) {
 async fn the_plan_for_a_returned_site_counts_the_keys_that_an_edit_has_added_to_the_mirror() {
     let (mut pair, mut file, agent) = with_local_keys().await;
     pair.source.etcd.kill(0);
-    let gives_up = GivesUp { site: "a".to_owned(), term: 1, attempt: 1, unfinished_scan: false };
+    let gives_up =
+        GivesUp { site: "a".to_owned(), term: 1, attempt: 1, unfinished_scan: false, clients_restart: true };
     file.change(|config| (config.active, config.gives_up) = ("b".to_owned(), Some(gives_up)));
     until_it_says(&agent, "that b is active", |said| said.term == Some(2)).await;
     pair.source.etcd.spawn(0);

@@ -6,13 +6,13 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Error, Permission, PutOptions};
-use quorate_mirror::agent::config::{AgentConfig, Fence, Revisions, RunState};
+use quorate_mirror::agent::config::{AgentConfig, Fence, RunState};
 use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
 use quorate_mirror::client::changes::{Wanted, read_changes};
 use quorate_mirror::client::connect::{Access, UserName};
 use quorate_mirror::config::{Config, MirrorId};
 use quorate_mirror::keyspace::Span;
-use quorate_mirror::store::checkpoint::{Opening, SiteRecord, SiteRole};
+use quorate_mirror::store::checkpoint::{Opening, SiteRecord};
 use quorate_mirror::switchover::etcd_site::EtcdSite;
 use quorate_mirror::switchover::fence::{FenceRecord, PermissionKind, RevokedPermission};
 use quorate_mirror::switchover::lost_writes::Lost;
