@@ -5093,7 +5093,7 @@ spec:
                 type: string
               initialSync:
                 default: AddOnly
-                description: "What a first sync may change in the target: AddOnly (it adds missing keys, and stops with the number of differences if other keys differ) or Overwrite (it also overwrites keys that differ). Default: AddOnly."
+                description: "What a first sync may change in the target: AddOnly (it fills a target that has none of the mirrored keys; otherwise every difference needs the approval of status.plan) or Overwrite (it also adds missing keys and overwrites keys that differ, without an approval, and so does every later scan). Default: AddOnly."
                 enum:
                 - AddOnly
                 - Overwrite
@@ -5174,7 +5174,7 @@ spec:
                 x-kubernetes-list-type: atomic
               prune:
                 default: false
-                description: "Whether a first sync may delete mirrored keys that only the target has. If false, it stops with their number. Default: false."
+                description: "Whether scans may delete mirrored keys that only the target has. If false, they need the approval of status.plan. Default: false."
                 type: boolean
               revisions:
                 default: Independent
