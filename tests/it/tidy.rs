@@ -42,7 +42,10 @@ fn crates_keep_to_their_boundaries() {
     for (name, forbidden, why) in BOUNDARIES {
         let used = packages(&["--edges=normal", &format!("--package=quorate-{name}")]);
         let names: BTreeSet<&str> = used.iter().filter_map(|line| line.split(' ').next()).collect();
-        assert!(names.contains("thiserror"), "cargo's output is not understood: {used:?}");
+        assert!(
+            names.contains(format!("quorate-{name}").as_str()),
+            "cargo's output is not understood: {used:?}"
+        );
         let found = forbidden.iter().filter(|package| names.contains(**package));
         complaints.extend(found.map(|package| format!("src/{name} depends on {package}: {why}")));
     }

@@ -38,7 +38,7 @@ pub(crate) fn claim() -> Result<Option<File>> {
         eprintln!("waiting for another run that uses {} …", target.display());
         lock.lock().with_context(|| format!("cannot lock {}", target.display()))?;
     }
-    for folder in fingerprints(&target) {
+    for folder in workspace_outputs(&target) {
         fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
     }
     Ok(Some(lock))
@@ -56,14 +56,14 @@ fn target_of(program: &Path) -> Option<PathBuf> {
     target.join("CACHEDIR.TAG").exists().then(|| target.to_owned())
 }
 
-/// cargo's fingerprints of the workspace's crates.
-fn fingerprints(target: &Path) -> Vec<PathBuf> {
+/// The directories in which cargo keeps what it has built of the workspace's packages: `TARGET/PROFILE/build/PACKAGE`.
+fn workspace_outputs(target: &Path) -> Vec<PathBuf> {
     let folders = |folder: &Path| {
         fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect::<Vec<_>>()
     };
-    let all = folders(target).into_iter().flat_map(|profile| folders(&profile.join(".fingerprint")));
+    let all = folders(target).into_iter().flat_map(|profile| folders(&profile.join("build")));
     let is_ours = |folder: &PathBuf| {
-        folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with("quorate-"))
+        folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with("quorate"))
     };
     all.filter(is_ours).collect()
 }
@@ -73,7 +73,7 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
-    use super::{fingerprints, is_another};
+    use super::{is_another, workspace_outputs};
 
     #[test]
     fn a_program_of_another_checkout_is_recognised() {
@@ -88,13 +88,21 @@ mod tests {
     #[test]
     fn only_the_workspaces_crates_are_compiled_again() {
         let target = std::env::temp_dir().join(format!("quorate-target-{}", std::process::id()));
-        let remembered = target.join("debug/.fingerprint");
-        for name in ["quorate-0a", "quorate-guard-0b", "tokio-0c"] {
+        let remembered = target.join("debug/build");
+        for name in ["quorate", "quorate-guard", "tokio"] {
             fs::create_dir_all(remembered.join(name)).unwrap();
         }
-        let mut found = fingerprints(&target);
+        let mut found = workspace_outputs(&target);
         found.sort();
         fs::remove_dir_all(&target).unwrap();
-        assert_eq!(found, [remembered.join("quorate-0a"), remembered.join("quorate-guard-0b")]);
+        assert_eq!(found, [remembered.join("quorate"), remembered.join("quorate-guard")]);
+    }
+
+    /// Fails if a release of cargo changes its layout.
+    #[test]
+    fn this_test_is_among_the_outputs_of_the_workspace() {
+        let program = std::env::current_exe().unwrap();
+        let target = program.ancestors().find(|folder| folder.join("CACHEDIR.TAG").exists()).unwrap();
+        assert!(workspace_outputs(target).iter().any(|folder| program.starts_with(folder)), "{program:?}");
     }
 }

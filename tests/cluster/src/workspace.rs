@@ -63,8 +63,6 @@ fn link_static_guard(messages: &str, profile: &str) -> Result<PathBuf> {
         return Ok(linked);
     }
     let library = artifact(messages, "lib", "quorate_guard")?;
-    let library =
-        library.pointer("/filenames/0").and_then(Value::as_str).context("the guard has no library")?;
     let unfinished = linked.with_extension("unfinished");
     fs::create_dir_all(directory)?;
     let mut rustc = Command::new("rustc");
@@ -73,8 +71,13 @@ fn link_static_guard(messages: &str, profile: &str) -> Result<PathBuf> {
         "--edition=2024",
         "-Ctarget-feature=+crt-static",
     ]);
-    rustc.args(["-Cstrip=debuginfo", &format!("--extern=quorate_guard={library}")]);
-    finish(rustc.arg("-L").arg(dynamic.with_file_name("deps")).arg("-o").arg(&unfinished))?;
+    rustc.args(files(&library).map(|file| format!("--extern=quorate_guard={file}")));
+    // Each dependency has a directory of its own.
+    for message in parse(messages) {
+        let directory = files(&message).filter_map(|file| Path::new(file).parent()).last();
+        rustc.args(directory.map(|directory| format!("-Ldependency={}", directory.display())));
+    }
+    finish(rustc.args(["-Cstrip=debuginfo", "-o"]).arg(&unfinished))?;
     fs::rename(unfinished, &linked)?;
     Ok(linked)
 }
@@ -156,8 +159,16 @@ fn artifact(messages: &str, kind: &str, name: &str) -> Result<Value> {
             && text("/target/kind/0") == Some(kind)
             && message.pointer("/profile/test").and_then(Value::as_bool) == Some(kind == "test")
     };
-    let found = messages.lines().filter_map(|line| serde_json::from_str(line).ok()).find(is_wanted);
-    found.with_context(|| format!("cargo built no {kind} {name}"))
+    parse(messages).find(is_wanted).with_context(|| format!("cargo built no {kind} {name}"))
+}
+
+fn parse(messages: &str) -> impl Iterator<Item = Value> {
+    messages.lines().filter_map(|line| serde_json::from_str(line).ok())
+}
+
+/// The files that a message reports as built.
+fn files(message: &Value) -> impl Iterator<Item = &str> {
+    message.get("filenames").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }
 
 #[cfg(test)]
