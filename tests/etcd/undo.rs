@@ -255,7 +255,7 @@ async fn keys_of_a_kube_apiserver_get_their_last_values_back() {
     let _follower = follow(&etcd, store.path());
     has_a_snapshot(store.path()).await;
     let other_writes = async {
-        for number in 0..i32::MAX {
+        for number in 0..usize::MAX {
             write("batch", number % 50, number.to_string()).await;
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
