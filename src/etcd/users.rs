@@ -124,6 +124,12 @@ impl Fences {
             .collect()
     }
 
+    /// Whether a fence withholds this permission, but would not give it back.
+    pub fn withholds_unrecorded(&self, role: &str, grant: &Grant) -> bool {
+        let is_recorded = self.recorded.iter().any(|(other, range)| other == role && *range == grant.range);
+        grant.kind != PermissionKind::Read && self.mirrors(&grant.range) && !is_recorded
+    }
+
     /// Whether granting this permission might open a fence.
     pub fn forbid(&self, grant: &Grant) -> bool {
         grant.kind != PermissionKind::Read

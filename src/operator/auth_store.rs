@@ -11,7 +11,7 @@ use quorate_etcd::membership::Asked;
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::survey::NoAnswer;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, Range};
-use quorate_mirror::switchover::fenced_keys::fenced_by;
+use quorate_mirror::switchover::fenced_keys::list_own_keys;
 
 /// The address of a member, and root's certificate for the connection.
 #[derive(Clone, Copy)]
@@ -32,8 +32,8 @@ pub trait AuthStoreConnector: Send + Sync {
 
     fn disable_auth<'a>(&'a self, member: RootAccess<'a>) -> Asked<'a, Result<(), AuthError>>;
 
-    /// The IDs of the mirrors that have fenced the cluster; `None` without an answer.
-    fn list_fences<'a>(&'a self, member: RootAccess<'a>) -> Asked<'a, Option<Vec<String>>>;
+    /// The names of the keys in which mirrors record their state; `None` without an answer.
+    fn list_mirror_keys<'a>(&'a self, member: RootAccess<'a>) -> Asked<'a, Option<Vec<Vec<u8>>>>;
 
     /// If the cluster `has_clients`, a series of changes pauses so that they can log in.
     fn connect<'a>(
@@ -109,10 +109,10 @@ impl AuthStoreConnector for GrpcConnector {
         Box::pin(async move { auth::turn_off(member.address, &member.dialer()).await })
     }
 
-    fn list_fences<'a>(&'a self, member: RootAccess<'a>) -> Asked<'a, Option<Vec<String>>> {
+    fn list_mirror_keys<'a>(&'a self, member: RootAccess<'a>) -> Asked<'a, Option<Vec<Vec<u8>>>> {
         Box::pin(async move {
             let client = connect(member.address, Some(member.identity)).await.ok()?;
-            fenced_by(&client).await.ok()
+            list_own_keys(&client).await.ok()
         })
     }
 

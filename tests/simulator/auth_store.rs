@@ -11,7 +11,6 @@ use quorate_etcd::membership::Asked;
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::survey::NoAnswer;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, MARKER, Range};
-use quorate_mirror::switchover::fenced_keys::fence_ids;
 use quorate_operator::auth_store::{AuthStoreClient, AuthStoreConnector, KeyValues, KeyVisitor, RootAccess};
 
 use super::World;
@@ -103,8 +102,8 @@ impl AuthStoreConnector for Connector {
         })
     }
 
-    fn list_fences<'a>(&'a self, member: RootAccess<'a>) -> Asked<'a, Option<Vec<String>>> {
-        let list = |world: &mut World| Ok(fence_ids(world.users.etcd.own_keys.keys().map(Vec::as_slice)));
+    fn list_mirror_keys<'a>(&'a self, member: RootAccess<'a>) -> Asked<'a, Option<Vec<Vec<u8>>>> {
+        let list = |world: &mut World| Ok(world.users.etcd.own_keys.keys().cloned().collect());
         Box::pin(async move { self.connection(member).send(false, "list fences", list).await.ok() })
     }
 

@@ -41,8 +41,8 @@ pub struct RestoredMember {
     pub volume: Option<u64>,
     /// The user of applications, if auth is on.
     pub auth_user: Option<String>,
-    /// Whether auth stays as it is in a backup that has a mirror's fence.
-    pub keep_fence: bool,
+    /// Auth stays on if a mirror's fence in the backup has turned it on for this user.
+    pub fence_user: Option<String>,
     /// The last revision of the data that are discarded.
     pub above: Option<i64>,
     pub raise_to: Option<i64>,
@@ -155,9 +155,13 @@ impl FetchJob<'_> {
             return Err(JobError::Refused(what));
         }
         let member = self.member.as_ref();
-        let has_fence = base.contents.own_keys.iter().any(|key| key.ends_with(b"/fence"));
+        let has_auth_of_fence = |user: &String| {
+            base.contents.own_keys.iter().any(|key| key.ends_with(format!("/auth/{user}").as_bytes()))
+        };
         let auth = member
-            .filter(|member| !(member.keep_fence && has_fence))
+            .filter(|member| {
+                member.auth_user.is_some() || !member.fence_user.as_ref().is_some_and(has_auth_of_fence)
+            })
             .map(|member| member.auth_user.clone().map_or(Auth::Off, |user| Auth::On { user }));
         let edits = Edits { drop_leases: self.drop_leases, drop_alarms: member.is_some(), auth };
         // History and free pages may be what fills the database, and a rebuild leaves them out.

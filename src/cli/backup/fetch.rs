@@ -68,9 +68,9 @@ struct Member {
     /// Auth is on, and this is the user of applications.
     #[arg(long, hide = true, requires = "quota")]
     auth_user: Option<String>,
-    /// The cluster is a mirror's site, so auth stays as it is if the backup has a fence.
+    /// The cluster is a mirror's site. Auth stays on if the backup has a fence that has turned it on for this user.
     #[arg(long, hide = true, requires = "quota")]
-    keep_fence: bool,
+    fence_user: Option<String>,
     /// The last revision of the data that are given up.
     #[arg(long, hide = true, requires = "quota")]
     above: Option<i64>,
@@ -124,7 +124,7 @@ impl Fetch {
             quota,
             volume,
             auth_user,
-            keep_fence,
+            fence_user,
             above,
             raise_to,
             or_empty,
@@ -132,7 +132,7 @@ impl Fetch {
             await_revision,
         } = self.member.clone();
         let member =
-            quota.map(|quota| RestoredMember { quota, volume, auth_user, keep_fence, above, raise_to });
+            quota.map(|quota| RestoredMember { quota, volume, auth_user, fence_user, above, raise_to });
         let Self { version, drop_leases, member_file, .. } = *self;
         let job = FetchJob { from, request, into: &self.into, version, drop_leases, member_file, member };
         job.clean().await?;

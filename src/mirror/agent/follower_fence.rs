@@ -2,7 +2,8 @@
 //!
 //! - **Invariant (F3), the follower is read-only:** it is fenced as soon as it has its record. A fence that is refused never stops the
 //!   copying; the readiness check reports it.
-//! - **Invariant (F6), only what the file asks for:** an edit lifts whatever the fence no longer covers.
+//! - **Invariant (F6), only what the file asks for:** an edit lifts whatever the fence no longer covers. An edit of the keys
+//!   counts only once the engine has accepted it, because it may wait for an approval.
 //! - An upgrade changes no permission. A site that began to follow under format 5 stays as it is until `fence` is edited. The key
 //!   `unfenced` has the setting with which the first newer agent found it.
 
@@ -11,10 +12,11 @@ use std::time::Duration;
 use quorate_report::mirror::config::{AgentConfig, Fence};
 use tokio::time::Instant;
 
-use super::engine_settings::writers;
+use super::engine_settings::{run_request, writers};
 use super::run::Agent;
 use crate::config::MirrorId;
-use crate::store::checkpoint::{SiteRecord, SiteRole, to_json};
+use crate::store::checkpoint::{Checkpoint, SiteRecord, SiteRole};
+use crate::store::json::to_json;
 use crate::switchover::permissions::{FenceError, Purpose};
 use crate::switchover::site::{RequestError, Site};
 
@@ -24,6 +26,12 @@ const READING_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const FENCE_CHECK_INTERVAL: Duration = Duration::from_mins(1);
 /// Pause after a request that has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+enum Adjustment {
+    Done,
+    /// The follower's checkpoint has other keys than the file.
+    AwaitsEngine,
+}
 
 impl Agent {
     pub(super) async fn keep_follower_fenced(&self, config: &AgentConfig, id: &MirrorId) -> ! {
@@ -36,7 +44,8 @@ impl Agent {
             let seen = reading.sight.records().filter(|own| !own.is_active()).map(|own| own.fenced_at);
             if seen.is_some() && (seen != checked || Instant::now() >= check_at) {
                 let pause = match Box::pin(self.adjust_fence(config, id, follower)).await {
-                    Ok(()) => FENCE_CHECK_INTERVAL,
+                    Ok(Adjustment::Done) => FENCE_CHECK_INTERVAL,
+                    Ok(Adjustment::AwaitsEngine) => RETRY_PAUSE,
                     Err(FenceError::Refused(why)) => {
                         tracing::debug!("{follower} is not fenced: {why}");
                         FENCE_CHECK_INTERVAL
@@ -58,18 +67,25 @@ impl Agent {
         config: &AgentConfig,
         id: &MirrorId,
         follower: &str,
-    ) -> Result<(), FenceError> {
+    ) -> Result<Adjustment, FenceError> {
         let logins = self.logins(config, id, follower);
         let site = logins.strongest();
         let failed = |error: RequestError| FenceError::Failed(error.to_string());
-        let Some(stored) = logins.own().read_own_key("site").await.map_err(failed)? else { return Ok(()) };
+        let Some(stored) = logins.own().read_own_key("site").await.map_err(failed)? else {
+            return Ok(Adjustment::Done);
+        };
         let Some(record) =
             SiteRecord::parse(&stored.value).ok().filter(|record| record.role == SiteRole::Follower)
         else {
-            return Ok(());
+            return Ok(Adjustment::Done);
         };
         if !record.read_only && !track_fence_edits(config, logins.own()).await.map_err(failed)? {
-            return Ok(());
+            return Ok(Adjustment::Done);
+        }
+        if config.fence != Some(Fence::Manual)
+            && has_other_keys(config, logins.own()).await.map_err(failed)?
+        {
+            return Ok(Adjustment::AwaitsEngine);
         }
         let adjusted = match writers(config, follower)
             .map_err(|problem| FenceError::Refused(problem.message))?
@@ -93,11 +109,20 @@ impl Agent {
         match (adjusted, former) {
             (Err(FenceError::Refused(_)), Some(former)) => {
                 let root = self.logins(&former, id, follower);
-                root.strongest().restore_permissions(former.fence_switches_auth(follower)).await.map(drop)
+                root.strongest().restore_permissions(former.fence_switches_auth(follower)).await?;
             }
-            (adjusted, _) => adjusted,
+            (adjusted, _) => adjusted?,
         }
+        Ok(Adjustment::Done)
     }
+}
+
+/// Whether the follower's checkpoint is of another configuration than the file.
+async fn has_other_keys(config: &AgentConfig, follower: &dyn Site) -> Result<bool, RequestError> {
+    let Ok(request) = run_request(config, false) else { return Ok(false) };
+    let checkpoint =
+        follower.read_own_key("checkpoint").await?.and_then(|stored| Checkpoint::parse(&stored.value).ok());
+    Ok(checkpoint.is_some_and(|checkpoint| !checkpoint.config.is(&request.settings.config)))
 }
 
 /// Records the setting of `fence` with which this follower is first found, and returns whether it was edited since.

@@ -21,7 +21,7 @@ use crate::keyspace::Span;
 use crate::switchover::fence::find_without_writer;
 use crate::switchover::leases::listing::{list_ids, read_lease_details};
 use crate::switchover::leases::warnings::{Renewals, warnings_about_leases};
-use crate::switchover::revisions::{HEADROOM, LARGEST_GAP, MARGIN, SLACK, may_compact, spare_revisions};
+use crate::switchover::revisions::{HEADROOM, LARGEST_GAP, MARGIN, may_compact, spare_revisions};
 use crate::switchover::site::{BothSides, Logins};
 use crate::text::shown;
 
@@ -145,7 +145,7 @@ impl Agent {
         check_alarms(old, pair, is_fenced).await
     }
 
-    /// Pads the follower up to the revision that it has copied (P7); with `adds_margin`, to above the active site.
+    /// Pads the follower up to a margin below the revision that it has copied (P7); with `adds_margin`, to above the active site.
     pub(super) async fn pad_follower(
         &self,
         config: &AgentConfig,
@@ -177,7 +177,7 @@ impl Agent {
             let goal = if adds_margin.get() {
                 self.reading(&config.active).revision.saturating_add(MARGIN + HEADROOM)
             } else {
-                copied - SLACK
+                copied - MARGIN
             };
             if checked_at.is_none_or(|at| goal > head && at.elapsed() >= SPACE_CHECK_INTERVAL) {
                 let site = logins.strongest();

@@ -20,7 +20,7 @@ use crate::engine::resync::Counts;
 use crate::run::{Report, Trouble};
 use crate::stop::Stop;
 use crate::store::checkpoint::SiteRole;
-use crate::switchover::revisions::SLACK;
+use crate::switchover::revisions::MARGIN;
 
 /// How long a side may be silent before it is reported: a leader election or a member's restart takes this long.
 const SILENCE_BEFORE_REPORT: Duration = Duration::from_secs(5);
@@ -121,7 +121,7 @@ impl AgentFacts {
     /// Revisions by which the follower is behind the active site, beyond what the padding leaves.
     pub(super) fn revision_gap(&self, config: &AgentConfig) -> Option<i64> {
         let active = self.direction(config)?.site;
-        let slack = if config.raises_revisions() { SLACK } else { 0 };
+        let slack = if config.raises_revisions() { MARGIN } else { 0 };
         let goal = self.reading(config, &active).revision - slack;
         Some(goal.saturating_sub(self.reading(config, config.other(&active)).revision).max(0))
     }

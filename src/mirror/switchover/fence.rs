@@ -14,6 +14,8 @@
 //!   last change, and no user can write a mirrored key except those with the role `root` and the mirror itself.
 //! - **Invariant (F4), other keys stay writable:** the rest of each removed permission is granted by itself. The key `grants` lists
 //!   these rests, and is written and deleted together with the key `fence`. An agent of format 5 refuses more fields in that key.
+//! - **Invariant (F7), fences add up:** if the fences of several mirrors list one permission, only the keys that none of them closes
+//!   can be written. The last one to be lifted restores the permission.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,6 +89,16 @@ pub struct Setting {
     pub role: String,
     pub range: Range,
     pub kind: Option<PermissionKind>,
+}
+
+/// The way from one closure to another, beside the fences of other mirrors (F7).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Transition {
+    /// The rests of permissions that only other fences will restrict. Those fences must list them first.
+    pub handed_over: BTreeSet<Rest>,
+    /// The settings that come first.
+    pub closing: Vec<Setting>,
+    pub lifting: Vec<Setting>,
 }
 
 /// Users, roles and permissions of an etcd cluster.
@@ -179,6 +191,11 @@ pub(crate) fn find_without_writer<'a>(
 }
 
 impl RevokedPermission {
+    pub(crate) fn of(role: &str, grant: &Grant) -> Self {
+        let TextRange { key, end } = TextRange::of(&grant.range);
+        Self { role: role.to_owned(), kind: grant.kind, key, end }
+    }
+
     /// The range; `None` if the record was edited.
     pub fn range(&self) -> Option<Range> {
         Some(Range { key: read(&self.key)?, end: read(&self.end)? })
@@ -205,6 +222,12 @@ impl FenceRecord {
             None => Ok(record),
             Some(taken) => Err(Unreadable::Form(format!("{:?} is no range of keys", taken.key))),
         }
+    }
+
+    /// Whether the record has a permission of this role and range.
+    pub(crate) fn lists(&self, permission: &RevokedPermission) -> bool {
+        let RevokedPermission { role, key, end, .. } = permission;
+        self.taken.iter().any(|taken| (&taken.role, &taken.key, &taken.end) == (role, key, end))
     }
 
     /// Adds permissions that are removed now. Permissions already in the record are kept, because they are the original
@@ -246,17 +269,27 @@ impl Closure {
         Self { record: self.record.with(other.record.taken.clone()), ..self }
     }
 
-    /// The changes that `other` does not make.
-    #[must_use]
-    pub fn without(mut self, other: &Self) -> Self {
-        let is_same = |one: &RevokedPermission, other: &RevokedPermission| {
-            one.role == other.role && one.range() == other.range()
-        };
-        self.record.taken.retain(|taken| !other.record.taken.iter().any(|kept| is_same(taken, kept)));
-        self.grants.rests.retain(|rest| {
-            !other.grants.rests.iter().any(|kept| kept.role == rest.role && kept.range == rest.range)
-        });
-        self
+    /// Whether both list a permission.
+    pub fn shares_permission(&self, other: &Self) -> bool {
+        self.record.taken.iter().any(|taken| other.record.lists(taken))
+    }
+
+    /// The keys that this fence closes for a permission. A fence of format 5 closes all of its keys.
+    fn closed_for(&self, taken: &RevokedPermission) -> Vec<Range> {
+        if !self.record.lists(taken) {
+            Vec::new()
+        } else if self.grants.closed.is_empty() {
+            taken.range().into_iter().collect()
+        } else {
+            self.grants.closed.iter().filter_map(TextRange::range).collect()
+        }
+    }
+
+    /// Whether another fence's rest would open this one.
+    fn is_opened_by(&self, rest: &Rest) -> bool {
+        let of_role = self.record.taken.iter().filter(|taken| taken.role == rest.role);
+        let mut closed = of_role.flat_map(|taken| self.closed_for(taken));
+        rest.range.range().is_some_and(|range| closed.any(|closed| closed.overlaps(&range)))
     }
 
     /// The settings that close the fence, in order. The rests come first, so that their keys can be written throughout.
@@ -321,27 +354,56 @@ impl Book {
     }
 
     /// What a fence changes in these roles, which no fence has changed yet.
-    pub fn closure(&self, fenced: &Fenced) -> Closure {
-        let closed: Vec<Range> = fenced.spans.iter().map(range_of).collect();
+    pub fn closure(&self, fenced: &Fenced, others: &[&Closure]) -> Closure {
+        let closed = fenced.spans.iter().map(|span| TextRange::of(&range_of(span))).collect();
         let record = FenceRecord::default().with(self.to_take(fenced));
-        let mut rests = BTreeSet::new();
-        for taken in &record.taken {
-            for range in taken.range().iter().flat_map(|range| range.without(&closed)) {
-                let mut same = self
-                    .roles
-                    .get(&taken.role)
-                    .into_iter()
-                    .flatten()
-                    .filter(|grant| grant.range == range)
-                    .peekable();
-                let could_read = same.peek().is_some();
-                if same.all(|grant| grant.kind == PermissionKind::Read) {
-                    rests.insert(Rest { role: taken.role.clone(), range: TextRange::of(&range), could_read });
-                }
-            }
-        }
-        Closure { record, grants: Grants { closed: closed.iter().map(TextRange::of).collect(), rests } }
+        let mut closure = Closure { record, grants: Grants { closed, rests: BTreeSet::new() } };
+        let all = [others, &[&closure]].concat();
+        closure.grants.rests =
+            closure.record.taken.iter().flat_map(|taken| self.rests(taken, &all)).collect();
+        closure
     }
+
+    /// The parts of a permission that none of these fences closes, unless the role can write exactly that range anyway.
+    fn rests(&self, taken: &RevokedPermission, fences: &[&Closure]) -> Vec<Rest> {
+        let closed: Vec<Range> = fences.iter().flat_map(|fence| fence.closed_for(taken)).collect();
+        let grants = self.roles.get(&taken.role).map_or_default(Vec::as_slice);
+        let rest = |range: Range| {
+            let mut same = grants.iter().filter(|grant| grant.range == range).peekable();
+            let could_read = same.peek().is_some();
+            same.all(|grant| grant.kind == PermissionKind::Read).then(|| Rest {
+                role: taken.role.clone(),
+                range: TextRange::of(&range),
+                could_read,
+            })
+        };
+        taken.range().iter().flat_map(|range| range.without(&closed)).filter_map(rest).collect()
+    }
+
+    /// How a fence gets from `stored` to `wanted`, in these roles as they are without any fence. An empty closure lifts the fence.
+    pub fn transition(&self, stored: &Closure, wanted: &Closure, others: &[&Closure]) -> Transition {
+        let released = stored.record.taken.iter().filter(|taken| !wanted.record.lists(taken)).cloned();
+        let (shared, restored): (Vec<_>, Vec<_>) =
+            released.partition(|taken| others.iter().any(|other| other.record.lists(taken)));
+        let handed_over: BTreeSet<Rest> = shared.iter().flat_map(|taken| self.rests(taken, others)).collect();
+        let mut closing = wanted.clone();
+        closing.grants.rests.extend(handed_over.iter().cloned());
+
+        let of_others = others.iter().flat_map(|other| &other.grants.rests);
+        let (opening, harmless): (Vec<&Rest>, Vec<&Rest>) =
+            of_others.partition(|rest| wanted.is_opened_by(rest));
+        let stays = |rest: &Rest| {
+            let mut kept = closing.grants.rests.iter().chain(harmless.iter().copied());
+            kept.any(|kept| kept.role == rest.role && kept.range == rest.range)
+        };
+        let rests = stored.grants.rests.iter().chain(opening).filter(|rest| !stays(rest)).cloned().collect();
+        let undone = Closure {
+            record: FenceRecord { taken: restored },
+            grants: Grants { rests, ..Grants::default() },
+        };
+        Transition { handed_over, closing: closing.closing(), lifting: undone.lifting() }
+    }
+
     /// The roles that a fence covers: the named ones, and those that Quorate has made, except an EtcdUser of the mirror itself.
     /// The applications' shared role `client_role` is always covered, because they would pass the fence with the mirror's identity.
     pub(crate) fn covered(
@@ -359,14 +421,8 @@ impl Book {
     pub(crate) fn to_take(&self, fenced: &Fenced) -> Vec<RevokedPermission> {
         let of = |role: &String| {
             let grants = self.roles.get(role).map_or_default(Vec::as_slice);
-            let taken = |grant: &Grant| RevokedPermission {
-                role: role.clone(),
-                kind: grant.kind,
-                key: shown(&grant.range.key),
-                end: shown(&grant.range.end),
-            };
             let writes = grants.iter().filter(|grant| can_write(grant, fenced.spans));
-            writes.map(taken).collect::<Vec<_>>()
+            writes.map(|grant| RevokedPermission::of(role, grant)).collect::<Vec<_>>()
         };
         fenced.roles.iter().flat_map(of).collect()
     }
@@ -635,7 +691,7 @@ mod tests {
                 };
                 before.apply((0..3).map(setting).collect());
                 let closure =
-                    before.closure(&Fenced { roles: &["writers".to_owned()], own: None, spans: &spans });
+                    before.closure(&Fenced { roles: &["writers".to_owned()], own: None, spans: &spans }, &[]);
                 let mut fenced = before.clone();
                 for setting in closure.closing() {
                     fenced.apply(vec![setting]);
@@ -653,6 +709,60 @@ mod tests {
                     assert_eq!(may(&fenced, Write, key), may(&before, Write, key), "{key} in {before:?}");
                 }
             }
+        }
+    }
+
+    /// F7, for three mirrors whose fences are closed, checked, narrowed and lifted in every order of five steps.
+    #[test]
+    fn the_fences_of_several_mirrors_add_up() {
+        const STEPS: u32 = 5;
+        const PREFIXES: [&str; 3] = ["/a/", "/b/", "/c/"];
+        let original = book(&[(
+            "writers",
+            vec![grant(ReadWrite, "\0", "\0"), grant(Write, "/a/", "/b0"), grant(Read, "/a0", "\0")],
+        )]);
+        let sorted = |book: &Book| -> BTreeSet<_> {
+            book.roles["writers"].iter().map(|grant| (grant.range.clone(), grant.kind)).collect()
+        };
+        for history in 0..9_usize.pow(STEPS) {
+            let mut current = original.clone();
+            let mut stored = [(); 3].map(|()| Closure::default());
+            let mut closed: [Vec<Span>; 3] = Default::default();
+            let steps = (0..STEPS).map(|step| history / 9_usize.pow(step) % 9);
+            for (mirror, action) in steps.chain(0..3).map(|step| (step % 3, step / 3)) {
+                let prefix = [PREFIXES[mirror], if action == 2 { "x" } else { "" }].concat();
+                closed[mirror] =
+                    (action > 0).then(|| Span::of_prefix(prefix.as_bytes())).into_iter().collect();
+                let mut recovered = current.clone();
+                recovered.apply(stored.iter().flat_map(Closure::lifting).collect());
+                assert_eq!(sorted(&recovered), sorted(&original), "history {history}");
+
+                let own = std::mem::take(&mut stored[mirror]);
+                let others: Vec<&Closure> = stored.iter().collect();
+                let fenced = Fenced { roles: &["writers".to_owned()], own: None, spans: &closed[mirror] };
+                let wanted = recovered.closure(&fenced, &others);
+                let Transition { handed_over, closing, lifting } =
+                    recovered.transition(&own, &wanted, &others);
+                for other in stored.iter_mut().filter(|other| other.shares_permission(&own)) {
+                    other.grants.rests.extend(handed_over.iter().cloned());
+                }
+                current.apply([closing, lifting].concat());
+                stored[mirror] = wanted;
+
+                for key in
+                    ["!", "/a/1", "/a/x", "/a0", "/b/1", "/b/x", "/c/1", "/c/x", "/d"].map(str::as_bytes)
+                {
+                    let writes = |grant: &Grant| grant.kind != Read && span_of(&grant.range).contains(key);
+                    let is_closed = closed.iter().flatten().any(|span| span.contains(key));
+                    assert_ne!(
+                        current.roles["writers"].iter().any(writes),
+                        is_closed,
+                        "history {history}: {}",
+                        shown(key)
+                    );
+                }
+            }
+            assert_eq!(sorted(&current), sorted(&original), "history {history}");
         }
     }
 }

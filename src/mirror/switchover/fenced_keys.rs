@@ -1,16 +1,18 @@
 //! Which keys of a site are fenced, for other code that manages its roles: a permission to write them would open the fence (F2).
 
-use etcd_client::{Client, Error, GetOptions, KeyValue};
-use quorate_etcd::users::{Fences, Range};
+use etcd_client::{Client, Error, GetOptions};
+use quorate_etcd::users::{Fences, Grant, Range};
 
-use super::fence::{FenceRecord, Grants, TextRange};
+use super::fence::{FenceRecord, Grants, RevokedPermission, TextRange};
 use crate::client::target::with_deadline;
 use crate::config::{MirrorId, claims_key};
-use crate::keyspace::OWN_KEYS;
+use crate::keyspace::{OWN_KEYS, SAVED_KEYS};
 use crate::store::checkpoint::parse_claims;
 
 /// Limit of the mirrors' own keys that are read. A mirror has about ten.
 const MAX_OWN_KEYS: i64 = 1000;
+/// Begins the name of the key that exists while a fence has auth on. The name of the applications' user follows.
+pub(super) const AUTH_PREFIX: &str = "auth/";
 
 /// The ID of the mirror whose fence this key records.
 fn fence_id(key: &[u8]) -> Option<&[u8]> {
@@ -23,30 +25,44 @@ pub fn fence_ids<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Vec<String> {
     ids.filter(|id| MirrorId::new(id).is_ok()).map(str::to_owned).collect()
 }
 
+/// The user for whom a fence has turned auth on, if this key records that: `<id>/auth/<user>`.
+pub fn auth_user(key: &[u8]) -> Option<&str> {
+    let (_, name) = str::from_utf8(key.strip_prefix(OWN_KEYS)?).ok()?.split_once('/')?;
+    name.strip_prefix(AUTH_PREFIX)
+}
+
+/// The names of the mirrors' own keys, without those of saved values.
+pub async fn list_own_keys(client: &Client) -> Result<Vec<Vec<u8>>, Error> {
+    let options = GetOptions::new().with_range(SAVED_KEYS).with_keys_only().with_limit(MAX_OWN_KEYS);
+    let names = with_deadline(client.kv_client().get(OWN_KEYS, Some(options))).await?;
+    Ok(names.kvs().iter().map(|stored| stored.key().to_vec()).collect())
+}
+
 /// The IDs of the mirrors that have fenced this etcd.
 pub async fn fenced_by(client: &Client) -> Result<Vec<String>, Error> {
-    let options = GetOptions::new().with_prefix().with_keys_only().with_limit(MAX_OWN_KEYS);
-    let names = with_deadline(client.kv_client().get(OWN_KEYS, Some(options))).await?;
-    Ok(fence_ids(names.kvs().iter().map(KeyValue::key)))
+    Ok(fence_ids(list_own_keys(client).await?.iter().map(Vec::as_slice)))
+}
+
+/// The keys that a mirror's fence closes; `None` if they are not known.
+fn closed_by(own_keys: &[(Vec<u8>, Vec<u8>)], id: &[u8]) -> Option<Vec<Range>> {
+    let value = |name: Vec<u8>| own_keys.iter().find(|(key, _)| *key == name).map(|(_, value)| value);
+    let grants = value([OWN_KEYS, id, b"/grants"].concat());
+    if let Some(grants) = grants.and_then(|value| serde_json::from_slice::<Grants>(value).ok()) {
+        return grants.closed.iter().map(TextRange::range).collect();
+    }
+    let claims = parse_claims(value(claims_key())?).ok()?;
+    let claim = claims.get(&*String::from_utf8_lossy(id))?;
+    Some(claim.prefixes.iter().map(|prefix| Range::prefix(prefix)).collect())
 }
 
 /// The fences, from all keys below [`OWN_KEYS`] and their values. A record lists only what was revoked. The closed keys are in the key
 /// `grants`. For a fence of format 5 they are known from the mirror's claim, and during a switchover there may be none yet.
 pub fn parse_fences(own_keys: &[(Vec<u8>, Vec<u8>)]) -> Fences {
-    let claims = own_keys.iter().find(|(key, _)| *key == claims_key());
-    let claims = claims.and_then(|(_, value)| parse_claims(value).ok()).unwrap_or_default();
     let mut fences = Fences::default();
     for (key, value) in own_keys {
         let Some(id) = fence_id(key) else { continue };
-        let claim = claims.get(&*String::from_utf8_lossy(id));
         let record = FenceRecord::parse(value).ok();
-        let grants_key = [OWN_KEYS, id, b"/grants"].concat();
-        let grants = own_keys.iter().find(|(key, _)| *key == grants_key);
-        let grants = grants.and_then(|(_, value)| serde_json::from_slice::<Grants>(value).ok());
-        let closed: Option<Vec<Range>> = match grants {
-            Some(grants) => grants.closed.iter().map(TextRange::range).collect(),
-            None => claim.map(|claim| claim.prefixes.iter().map(|prefix| Range::prefix(prefix)).collect()),
-        };
+        let closed = closed_by(own_keys, id);
         fences.has_unknown |= closed.is_none() || record.is_none();
         fences.mirrored.extend(closed.into_iter().flatten());
         fences.recorded.extend(
@@ -59,7 +75,7 @@ pub fn parse_fences(own_keys: &[(Vec<u8>, Vec<u8>)]) -> Fences {
     fences
 }
 
-/// A fence's record that lists permissions which are no longer granted.
+/// A fence's record that would not give back what the users are granted.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Correction {
     pub key: Vec<u8>,
@@ -67,23 +83,28 @@ pub struct Correction {
     pub corrected: Vec<u8>,
 }
 
-/// The records without the permissions that `is_withdrawn` names by role and range, so that no fence gives them back.
+/// The records without the permissions that `is_withdrawn` names by role and range, and with those of `withheld` whose keys they close.
 pub fn find_corrections(
     own_keys: &[(Vec<u8>, Vec<u8>)],
     is_withdrawn: impl Fn(&str, &Range) -> bool,
+    withheld: &[(&str, &Grant)],
 ) -> Vec<Correction> {
-    let records = own_keys.iter().filter(|(key, _)| fence_id(key).is_some());
     let correct = |(key, stored): &(Vec<u8>, Vec<u8>)| {
-        let mut record = FenceRecord::parse(stored).ok()?;
-        let before = record.taken.len();
+        let closed = closed_by(own_keys, fence_id(key)?).unwrap_or_default();
+        let before = FenceRecord::parse(stored).ok()?;
+        let mut record = before.clone();
         record.taken.retain(|taken| !taken.range().is_some_and(|range| is_withdrawn(&taken.role, &range)));
-        (record.taken.len() < before).then(|| Correction {
+        let added =
+            withheld.iter().filter(|(_, grant)| closed.iter().any(|closed| closed.overlaps(&grant.range)));
+        let added: Vec<_> = added.map(|(role, grant)| RevokedPermission::of(role, grant)).collect();
+        let is_changed = record != before || !added.iter().all(|added| before.lists(added));
+        is_changed.then(|| Correction {
             key: key.clone(),
             stored: stored.clone(),
-            corrected: record.text(),
+            corrected: record.with(added).text(),
         })
     };
-    records.filter_map(correct).collect()
+    own_keys.iter().filter_map(correct).collect()
 }
 
 #[cfg(test)]

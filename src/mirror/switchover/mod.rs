@@ -2,6 +2,7 @@
 
 pub mod etcd_site;
 pub mod fence;
+mod fence_records;
 pub mod fenced_keys;
 pub mod leases;
 pub mod loss;

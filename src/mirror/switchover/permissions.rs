@@ -6,14 +6,13 @@
 //! because the record is gone, and restores what it removed.
 //!
 //! **Invariant (F5), auth comes last and goes first:** where the fence turns auth on, it does so after the record and the
-//! permissions. It turns auth off before it restores them. So while that auth is on, the record exists.
+//! permissions. It turns auth off before it restores them. So while that auth is on, the record exists, and says so. Other
+//! auth is never turned off.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use etcd_client::{
-    AuthClient, Client, Compare, CompareOp, Error, ResponseHeader, RoleRevokePermissionOptions, Txn, TxnOp,
-};
+use etcd_client::{AuthClient, Client, Compare, CompareOp, Error, RoleRevokePermissionOptions, Txn, TxnOp};
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::auth;
 use quorate_client::auth::is_on;
@@ -22,13 +21,12 @@ use quorate_client::users::{grant_of, permission_of};
 use quorate_etcd::credential_files;
 use quorate_etcd::users::marked_names;
 
-use super::fence::{Book, Closure, FenceRecord, Fenced, Grant, PermissionKind, Range, Setting};
+use super::fence::{Book, Closure, Fenced, Grant, PermissionKind, Range, Setting, Transition};
+use super::fence_records::{RecordError, Records, StoredClosure, Update};
 use crate::client::connect::{Access, UserName, describe_error, reach, read_file, read_line};
-use crate::client::keys::read_keys;
 use crate::client::target::with_deadline;
 use crate::config::MirrorId;
 use crate::keyspace::Span;
-use crate::store::checkpoint::to_json;
 
 /// How long all requests may take together.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -108,36 +106,31 @@ pub struct Removed {
     pub closure: Closure,
     /// Whether the site was as wanted already.
     pub was_unchanged: bool,
+    /// Whether auth is on for this fence.
+    pub has_enabled_auth: bool,
 }
 
 /// Removes the writers' permissions, and restores those that an earlier fence has removed beyond them. The site counts as fenced
 /// only after [`confirm_record`] and [`holds`].
 pub(crate) async fn remove_permissions(side: &Writers, purpose: Purpose<'_>) -> Result<Removed, FenceError> {
     with_step_deadline(async {
-        let survey = Survey::read(side, purpose).await?;
-        let wanted = survey.original.closure(&survey.fenced(side));
-        let Survey { client, has_auth, stored, current, .. } = survey;
-        let is_needless = stored.modified == 0 && side.is_default && wanted.record.taken.is_empty();
-        if is_needless || (has_auth && stored.closure == wanted && current.has(&wanted.closing())) {
-            return Ok(Removed { closure: wanted, was_unchanged: true });
+        let mut was_unchanged = true;
+        // Another mirror may fence the same roles at the same time.
+        loop {
+            let mut survey = Survey::read(side, purpose).await?;
+            let removed = match survey.adjust(side, purpose).await {
+                Ok(removed) => removed,
+                Err(error) if !survey.is_outdated(side).await.unwrap_or(false) => return Err(error),
+                Err(_) => {
+                    was_unchanged = false;
+                    continue;
+                }
+            };
+            was_unchanged &= removed.was_unchanged;
+            if removed.was_unchanged || !survey.is_outdated(side).await? {
+                return Ok(Removed { was_unchanged, ..removed });
+            }
         }
-        let failed = to_fence_error(&side.root);
-        let both = stored.closure.with(&wanted);
-        let modified = write_record(&client, side, purpose, stored.modified, &both).await?;
-        if let (false, Some(user)) = (has_auth, &side.client_role) {
-            auth::add_users(&mut client.clone(), user)
-                .await
-                .map_err(|error| FenceError::Failed(error.to_string()))?;
-        }
-        set_all(&client, wanted.closing()).await.map_err(&failed)?;
-        if !has_auth {
-            with_deadline(client.auth_client().auth_enable()).await.map_err(&failed)?;
-        }
-        if both != wanted {
-            set_all(&client, both.without(&wanted).lifting()).await.map_err(&failed)?;
-            write_record(&connect_as_root(&side.root).await?, side, purpose, modified, &wanted).await?;
-        }
-        Ok(Removed { closure: wanted, was_unchanged: false })
     })
     .await
 }
@@ -148,10 +141,12 @@ pub async fn holds(side: &Writers) -> Result<(), FenceError> {
         let client = connect_as_root(&side.root).await?;
         let (has_auth, stored, is_closed) = tokio::join!(
             with_deadline(is_on(&client)),
-            read_record(&client, &side.root, &side.id),
+            StoredClosure::read(&client, side.id.clone()),
             check_fence_is_closed(&client, side)
         );
-        if stored?.modified == 0 || !has_auth.map_err(to_fence_error(&side.root))? {
+        if stored.map_err(of_records(&side.root))?.modified == 0
+            || !has_auth.map_err(to_fence_error(&side.root))?
+        {
             return Err(FenceError::Failed(format!("the fence of {} was lifted meanwhile", side.site)));
         }
         is_closed
@@ -159,35 +154,50 @@ pub async fn holds(side: &Writers) -> Result<(), FenceError> {
     .await
 }
 
-/// Restores all permissions that were removed on a site, and returns whether there were any. The record is deleted last.
+/// Restores all permissions that were removed on a site, and returns whether there were any. The record is deleted last. Auth that the
+/// fence has turned on stays, unless `turns_auth_off`.
 pub async fn give_back(root: &Access, id: &MirrorId, turns_auth_off: bool) -> Result<bool, FenceError> {
     with_step_deadline(async {
         let client = connect_as_root(root).await?;
-        let stored = read_record(&client, root, id).await?;
-        if stored.modified == 0 {
+        // Any user of a mirror may read this much.
+        if StoredClosure::read(&client, id.clone()).await.map_err(of_records(root))?.modified == 0 {
             return Ok(false);
         }
-        lift(&client, &stored.closure, turns_auth_off).await.map_err(to_fence_error(root))?;
-        // Connect again for a new token: etcd refuses a JWT that is older than the last change of permissions.
-        let client = connect_as_root(root).await?;
-        let unchanged = Compare::mod_revision(id.key("fence"), CompareOp::Equal, stored.modified);
-        let delete = Txn::new()
-            .when([unchanged])
-            .and_then(["fence", "grants"].map(|name| TxnOp::delete(id.key(name), None)));
-        let answer = with_deadline(client.kv_client().txn(delete)).await.map_err(to_fence_error(root))?;
-        if answer.succeeded() {
-            return Ok(true);
+        let mut records = Records::read(&client, id).await.map_err(of_records(root))?;
+        let mut closure = records.own.closure.clone();
+        let is_shared = records.others().iter().any(|other| other.shares_permission(&closure));
+        let roles: Vec<String> = closure.record.taken.iter().map(|taken| taken.role.clone()).collect();
+        let book =
+            if is_shared { read_users_and_roles(&client, root, &roles).await? } else { Book::default() };
+        let Transition { handed_over, closing, lifting } =
+            without_fences(book, &records).transition(&closure, &Closure::default(), &records.others());
+        if !handed_over.is_empty() {
+            closure.grants.rests.extend(handed_over.iter().cloned());
+            let update = Update { closure, handed_over: &handed_over, auth_user: None, site: None };
+            records.write(&client, update).await.map_err(of_records(root))?;
         }
-        Err(FenceError::Failed("the record of removed permissions has changed meanwhile".to_owned()))
+        let turns_auth_off = turns_auth_off && records.has_enabled_auth;
+        lift(&client, [closing, lifting].concat(), turns_auth_off).await.map_err(to_fence_error(root))?;
+        // Connect again for a new token: etcd refuses a JWT that is older than the last change of permissions.
+        records.delete(&connect_as_root(root).await?).await.map_err(of_records(root))?;
+        Ok(true)
     })
     .await
 }
 
-async fn lift(client: &Client, closure: &Closure, turns_auth_off: bool) -> Result<(), Error> {
+async fn lift(client: &Client, settings: Vec<Setting>, turns_auth_off: bool) -> Result<(), Error> {
     if turns_auth_off {
         with_deadline(client.auth_client().auth_disable()).await?;
     }
-    set_all(client, closure.lifting()).await
+    set_all(client, settings).await
+}
+
+/// The users and roles as they are without any fence.
+fn without_fences(mut book: Book, records: &Records) -> Book {
+    book.apply(
+        records.others().into_iter().chain([&records.own.closure]).flat_map(Closure::lifting).collect(),
+    );
+    book
 }
 
 /// Checks, after the last change, that the record is still there.
@@ -204,10 +214,12 @@ pub(crate) async fn confirm_record(side: &Writers, removed: &Removed) -> Result<
             return Ok(());
         }
         // A new record also names everything that was removed here, or its author has fenced the site itself.
-        if read_record(&client, &side.root, &side.id).await?.modified != 0 {
+        let records = Records::read(&client, &side.id).await.map_err(of_records(&side.root))?;
+        if records.own.modified != 0 {
             return Err(FenceError::Failed("another agent fences the same side".to_owned()));
         }
-        lift(&client, &removed.closure, side.turns_auth_on).await.map_err(to_fence_error(&side.root))?;
+        let undone = Book::default().transition(&removed.closure, &Closure::default(), &records.others());
+        lift(&client, undone.lifting, removed.has_enabled_auth).await.map_err(to_fence_error(&side.root))?;
         Err(FenceError::Failed(format!("the fence of {} was lifted meanwhile", side.site)))
     })
     .await
@@ -217,7 +229,7 @@ pub(crate) async fn confirm_record(side: &Writers, removed: &Removed) -> Result<
 struct Survey {
     client: Client,
     has_auth: bool,
-    stored: StoredClosure,
+    records: Records,
     current: Book,
     /// The users and roles as they are without the fence.
     original: Book,
@@ -226,22 +238,12 @@ struct Survey {
     own: Option<String>,
 }
 
-/// The keys `fence` and `grants`.
-struct StoredClosure {
-    closure: Closure,
-    /// Revision of the key `fence`; 0 without one.
-    modified: i64,
-}
-
 impl Survey {
     /// Fails if the fence would not serve its purpose.
     async fn read(side: &Writers, purpose: Purpose<'_>) -> Result<Self, FenceError> {
         let client = connect_as_root(&side.root).await?;
-        let (has_auth, stored, current) = tokio::join!(
-            with_deadline(is_on(&client)),
-            read_record(&client, &side.root, &side.id),
-            read_users_and_roles(&client, side)
-        );
+        let (has_auth, read) =
+            tokio::join!(with_deadline(is_on(&client)), read_records_and_roles(&client, side));
         let has_auth = has_auth.map_err(to_fence_error(&side.root))?;
         if !has_auth && !side.turns_auth_on {
             return Err(FenceError::Refused(format!(
@@ -249,21 +251,66 @@ impl Survey {
                 side.site
             )));
         }
-        let (stored, current) = (stored?, current?);
-        let mut original = current.clone();
-        original.apply(stored.closure.lifting());
+        let (records, current) = read?;
+        let mut original = without_fences(current.clone(), &records);
         if let (false, Some(user)) = (has_auth, &side.client_role) {
             original.add_client(user);
         }
         let own = own_user(&side.own).await;
         let roles = original.covered(&side.roles, side.client_role.as_ref(), own.as_deref());
-        let survey = Self { client, has_auth, stored, current, original, roles, own };
+        let survey = Self { client, has_auth, records, current, original, roles, own };
         match survey.refusal(side, purpose) {
             None => Ok(survey),
             Some(why) => {
                 Err(FenceError::Refused(format!("writers cannot be kept out of {}: {why}", side.site)))
             }
         }
+    }
+
+    /// Brings the records, the permissions and auth to what `side` asks for.
+    async fn adjust(&mut self, side: &Writers, purpose: Purpose<'_>) -> Result<Removed, FenceError> {
+        let stored = self.records.own.closure.clone();
+        let wanted = self.original.closure(&self.fenced(side), &self.records.others());
+        let Transition { handed_over, closing, lifting } =
+            self.original.transition(&stored, &wanted, &self.records.others());
+        let has_enabled_auth = side.turns_auth_on && (!self.has_auth || self.records.has_enabled_auth);
+        let is_needless = self.records.own.modified == 0 && side.is_default && wanted.record.taken.is_empty();
+        let is_recorded = stored == wanted && has_enabled_auth == self.records.has_enabled_auth;
+        if is_needless
+            || (self.has_auth && is_recorded && self.current.has(&closing) && self.current.has(&lifting))
+        {
+            return Ok(Removed { closure: wanted, was_unchanged: true, has_enabled_auth });
+        }
+
+        let failed = to_fence_error(&side.root);
+        let auth_user = side.client_role.as_deref().filter(|_| has_enabled_auth);
+        let site = if let Purpose::Follows(site) = purpose { Some(site) } else { None };
+        let update = |closure| Update { closure, handed_over: &handed_over, auth_user, site };
+        let mut both = stored.with(&wanted);
+        both.grants.rests.extend(handed_over.iter().cloned());
+        self.records.write(&self.client, update(both.clone())).await.map_err(of_records(&side.root))?;
+        if let (false, Some(user)) = (self.has_auth, auth_user) {
+            auth::add_users(&mut self.client, user)
+                .await
+                .map_err(|error| FenceError::Failed(error.to_string()))?;
+        }
+        set_all(&self.client, [closing, lifting].concat()).await.map_err(&failed)?;
+        if !self.has_auth {
+            with_deadline(self.client.auth_client().auth_enable()).await.map_err(&failed)?;
+        }
+        if both != wanted {
+            let client = connect_as_root(&side.root).await?;
+            self.records.write(&client, update(wanted.clone())).await.map_err(of_records(&side.root))?;
+        }
+        Ok(Removed { closure: wanted, was_unchanged: false, has_enabled_auth })
+    }
+
+    /// Whether the fence of another mirror has changed since this survey.
+    async fn is_outdated(&self, side: &Writers) -> Result<bool, FenceError> {
+        if !self.records.has_other_mirrors {
+            return Ok(false);
+        }
+        self.records.are_outdated(&connect_as_root(&side.root).await?).await.map_err(of_records(&side.root))
     }
 
     fn fenced<'a>(&'a self, side: &'a Writers) -> Fenced<'a> {
@@ -286,7 +333,7 @@ impl Survey {
 async fn check_fence_is_closed(client: &Client, side: &Writers) -> Result<(), FenceError> {
     let own = own_user(&side.own).await;
     let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
-    match read_users_and_roles(client, side).await?.writer(&fenced, &[]) {
+    match read_users_and_roles(client, &side.root, &side.roles).await?.writer(&fenced, &[]) {
         None => Ok(()),
         Some((user, role)) => Err(FenceError::Refused(format!(
             "the user {user} can still write mirrored keys at {} by the role {role}",
@@ -295,63 +342,28 @@ async fn check_fence_is_closed(client: &Client, side: &Writers) -> Result<(), Fe
     }
 }
 
-/// Replaces the record that was written at the revision `modified`, and returns the new revision.
-async fn write_record(
-    client: &Client,
-    side: &Writers,
-    purpose: Purpose<'_>,
-    modified: i64,
-    closure: &Closure,
-) -> Result<i64, FenceError> {
-    let id = &side.id;
-    let mut when = vec![Compare::mod_revision(id.key("fence"), CompareOp::Equal, modified)];
-    if let Purpose::Follows(site) = purpose {
-        when.push(Compare::value(id.key("site"), CompareOp::Equal, site));
+/// Reads both at a time when no other mirror changes its fence, so that the records explain the roles.
+async fn read_records_and_roles(client: &Client, side: &Writers) -> Result<(Records, Book), FenceError> {
+    loop {
+        let records = Records::read(client, &side.id).await.map_err(of_records(&side.root))?;
+        let book = read_users_and_roles(client, &side.root, &side.roles).await?;
+        if !records.are_outdated(client).await.map_err(of_records(&side.root))? {
+            return Ok((records, book));
+        }
     }
-    let puts = [
-        TxnOp::put(id.key("fence"), closure.record.text(), None),
-        TxnOp::put(id.key("grants"), to_json(&closure.grants), None),
-    ];
-    let answer = with_deadline(client.kv_client().txn(Txn::new().when(when).and_then(puts)))
-        .await
-        .map_err(to_fence_error(&side.root))?;
-    let header = answer.header().filter(|_| answer.succeeded());
-    header
-        .map(ResponseHeader::revision)
-        .ok_or_else(|| FenceError::Failed("another agent fences or promotes the same side".to_owned()))
 }
 
-async fn read_record(client: &Client, root: &Access, id: &MirrorId) -> Result<StoredClosure, FenceError> {
-    let names = ["fence", "grants"].map(|name| id.key(name));
-    let keys = with_deadline(read_keys(&client.kv_client(), &names)).await.map_err(to_fence_error(root))?;
-    let invalid = |error: String| FenceError::Refused(format!("the record of removed permissions: {error}"));
-    let mut values = keys.values.into_iter();
-    let (fence, grants) = (values.next().flatten(), values.next().flatten());
-    let record = fence
-        .as_ref()
-        .map(|stored| FenceRecord::parse(&stored.value))
-        .transpose()
-        .map_err(|error| invalid(error.to_string()))?;
-    let grants = grants
-        .map(|stored| serde_json::from_slice(&stored.value))
-        .transpose()
-        .map_err(|error| invalid(error.to_string()))?;
-    let closure = Closure { record: record.unwrap_or_default(), grants: grants.unwrap_or_default() };
-    Ok(StoredClosure { closure, modified: fence.map_or(0, |stored| stored.modified) })
-}
-
-/// Reads users with their roles, and the roles that the fence names.
-async fn read_users_and_roles(client: &Client, side: &Writers) -> Result<Book, FenceError> {
+/// Reads users with their roles, and the `named` roles.
+async fn read_users_and_roles(client: &Client, root: &Access, named: &[String]) -> Result<Book, FenceError> {
     let mut auth = client.auth_client();
     let mut other_auth = client.auth_client();
-    let failed = to_fence_error(&side.root);
+    let failed = to_fence_error(root);
     let (users, all) =
         tokio::try_join!(with_deadline(auth.user_list()), with_deadline(other_auth.role_list()))
             .map_err(&failed)?;
     let mut book = Book { marked: marked_names(all.roles()).map(str::to_owned).collect(), ..Book::default() };
     if users.users().len() > MAX_USERS {
-        let text =
-            format!("{} has {} users; at most {MAX_USERS} are supported", side.site, users.users().len());
+        let text = format!("the site has {} users; at most {MAX_USERS} are supported", users.users().len());
         return Err(FenceError::Refused(text));
     }
     let asked = futures::stream::iter(users.users()).map(|user| {
@@ -363,7 +375,7 @@ async fn read_users_and_roles(client: &Client, side: &Writers) -> Result<Book, F
         }
     });
     book.users = asked.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await.map_err(&failed)?;
-    let mut roles: Vec<String> = book.users.values().flatten().chain(&side.roles).cloned().collect();
+    let mut roles: Vec<String> = book.users.values().flatten().chain(named).cloned().collect();
     roles.sort();
     roles.dedup();
     let asked = futures::stream::iter(roles).map(|role| {
@@ -483,6 +495,14 @@ fn with_step_deadline<T>(
     let late = || FenceError::Failed(format!("no answer within {} s", DEADLINE.as_secs()));
     let step = Box::pin(step);
     async move { tokio::time::timeout(DEADLINE, step).await.map_err(|_| late())? }
+}
+
+fn of_records(root: &Access) -> impl Fn(RecordError) -> FenceError {
+    |error| match error {
+        RecordError::Request(error) => to_fence_error(root)(error),
+        RecordError::Unreadable(_) => FenceError::Refused(error.to_string()),
+        RecordError::Changed => FenceError::Failed(error.to_string()),
+    }
 }
 
 /// Classifies an error of etcd, which answers `permission denied` to users without the role root.

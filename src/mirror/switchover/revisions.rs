@@ -6,8 +6,8 @@
 //! - **Invariant (P6), revisions rise:** before writers are let into a site and before it is published, its revision is above
 //!   every revision of the old site, and its history is compacted up to there. So a resumed watch ends with an error, and its
 //!   client lists again. Where that is impossible, a user must confirm that all clients restart.
-//! - **Invariant (P7), the follower does not overtake:** until a switchover is about to fence, the follower is padded only up to the
-//!   revision that it has copied. So its readers can move to the active site, and miss nothing.
+//! - **Invariant (P7), the follower does not overtake:** until a switchover is about to fence, the follower is padded only up to a
+//!   margin below the revision that it has copied. So its clients can move to the active site, and miss nothing.
 //!
 //! The follower's revision is raised by empty puts of the key `pad`, most of them while the mirror copies.
 
@@ -24,12 +24,10 @@ use crate::config::MirrorId;
 use crate::store::checkpoint::{Checkpoint, Opening, SiteRecord, SiteRole};
 
 /// How far the new site is raised above the last known revision of the old one. The margin covers writes of a lost site that
-/// were not copied, and the revisions that the old site adds while its last readers leave.
+/// were not copied, and the revisions that the old site adds while its last clients leave. The padding stays as far below.
 pub const MARGIN: i64 = 5_000;
 /// How far the padding of a switchover goes beyond the margin, so that nothing is left to add while writers wait.
 pub const HEADROOM: i64 = 1_000;
-/// How far the padding stays below the copied revision, because the follower's other writes add revisions, too.
-pub const SLACK: i64 = 100;
 /// Bytes that one empty put takes in the database.
 const PAD_BYTES: i64 = 83;
 /// etcd's default quota, for releases that do not report theirs.
@@ -126,7 +124,8 @@ pub(crate) async fn why_not_raised(
     if !may_compact {
         return Ok(Some(format!("only root may compact {name}")));
     }
-    let is_full = goal.saturating_sub(head) > spare_revisions(&health, 90);
+    let has_unknown_quota = health.quota_bytes == 0 && health.used_bytes > DEFAULT_QUOTA_BYTES;
+    let is_full = !has_unknown_quota && goal.saturating_sub(head) > spare_revisions(&health, 90);
     Ok(too_large(name, head, goal).or_else(|| {
         is_full.then(|| format!("the quota of {name} has no room for the writes that raise its revision"))
     }))

@@ -8,7 +8,7 @@ use quorate_etcd::ClusterId;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::survey::NoAnswer;
-use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, PermissionKind, Range};
+use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, Grant, PermissionKind, Range};
 use quorate_mirror::keyspace::OWN_KEYS;
 use quorate_mirror::switchover::fenced_keys::{Correction, find_corrections, parse_fences};
 use quorate_plan::users::changes::{
@@ -123,7 +123,13 @@ impl Known {
         }
         let is_enforced = !wanted.is_empty() && admin.is_auth_on().await?;
         let store = admin.read(&wanted.keys().cloned().collect()).await?;
-        correct_fences(context, &*admin, members.cluster_id, &store, wanted, kept).await?;
+        let is_withdrawn = |role: &str, range: &Range| {
+            let mut grants = wanted.get(role).into_iter().flat_map(|wanted| &wanted.grants);
+            owned_users(&store).any(|name| name == role)
+                && !kept.contains(role)
+                && !grants.any(|grant| grant.range == *range && grant.kind != PermissionKind::Read)
+        };
+        correct_fences(context, &*admin, members.cluster_id, is_withdrawn, &[]).await?;
         let session =
             Session { context, fenced: members.read_fences(&*admin).await?, admin, store, is_enforced };
 
@@ -148,6 +154,18 @@ impl Known {
             *result = result.clone().and(undone);
         }
 
+        let synced = names.iter().zip(&applied).filter(|(_, applied)| applied.result.is_ok());
+        let withheld: Vec<(&str, &Grant)> = synced
+            .filter_map(|(name, _)| {
+                wanted.get_key_value(name).filter(|(_, wanted)| wanted.credential.is_some())
+            })
+            .flat_map(|(name, wanted)| wanted.grants.iter().map(move |grant| (name.as_str(), grant)))
+            .filter(|(role, grant)| self.fenced.withholds_unrecorded(role, grant))
+            .collect();
+        if !withheld.is_empty() {
+            correct_fences(context, &*session.admin, members.cluster_id, |_, _| false, &withheld).await?;
+        }
+
         let change_count: u64 = applied.iter().flat_map(|applied| &applied.confirmed).map(|_| 1).sum();
         self.auth_revision = before.map(|(id, revision)| (id, revision + change_count));
         let mut states = BTreeMap::new();
@@ -168,23 +186,16 @@ impl Known {
     }
 }
 
-/// Removes from the mirrors' fences what Quorate's users may no longer write, because lifting a fence grants all that it lists.
+/// Makes the mirrors' fences list what Quorate's users may write, because lifting a fence grants exactly that, also without the operator.
 async fn correct_fences(
     context: &Context,
     admin: &dyn AuthStoreClient,
     cluster: ClusterId,
-    store: &AuthStore,
-    wanted: &BTreeMap<String, Wanted>,
-    kept: &BTreeSet<String>,
+    is_withdrawn: impl Fn(&str, &Range) -> bool,
+    withheld: &[(&str, &Grant)],
 ) -> Result<(), NoAnswer> {
-    let is_withdrawn = |role: &str, range: &Range| {
-        let mut grants = wanted.get(role).into_iter().flat_map(|wanted| &wanted.grants);
-        owned_users(store).any(|name| name == role)
-            && !kept.contains(role)
-            && !grants.any(|grant| grant.range == *range && grant.kind != PermissionKind::Read)
-    };
     for Correction { key, stored, corrected } in
-        find_corrections(&admin.keys(cluster, &mirror_records()).await?, is_withdrawn)
+        find_corrections(&admin.keys(cluster, &mirror_records()).await?, is_withdrawn, withheld)
     {
         context.may_write().map_err(|error| error.to_string())?;
         admin.replace(&key, &stored, &corrected).await?;

@@ -76,6 +76,10 @@ fn fetch_flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Ve
         ("quota", Some(desired.quota_bytes.to_string())),
         ("volume", parse_bytes(&desired.volume_size()).ok().map(|bytes| bytes.to_string())),
         ("auth-user", desired.spec.auth.enabled.then(|| names::client_certificate(&desired.name))),
+        (
+            "fence-user",
+            (desired.is_mirror_site && desired.tls()).then(|| names::client_certificate(&desired.name)),
+        ),
         ("above", text(desired.last_revision)),
         ("raise-to", text(from.raise_revision_to)),
     ];
@@ -84,7 +88,6 @@ fn fetch_flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Ve
         ("member-file", from.member_file),
         ("or-empty", from.or_empty),
         ("new-cluster", desired.is_new),
-        ("keep-fence", desired.is_mirror_site && !desired.spec.auth.enabled && desired.tls()),
     ];
     let valued = valued.into_iter().filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
     valued

@@ -285,8 +285,12 @@ fn site_input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Resu
             let auth = checked_secret(observed, site, external.auth_secret_ref.as_ref(), check_auth)?;
             let (credentials, mounts) = credential_mounts("site", &site.name, tls, auth);
             // The agent's own user passes a fence, so applications must not get it.
-            let own = tls.filter(|_| !fences_roles(desired)).map(|(name, _)| name.to_owned());
-            let secret = external.client_secret.clone().or(own);
+            let client = external
+                .client_secret
+                .as_deref()
+                .or(tls.filter(|_| !fences_roles(desired)).map(|(name, _)| name));
+            // The ConfigMap only names a Secret.
+            let named = client.or(tls.filter(|_| desired.spec.fence.is_none()).map(|(name, _)| name));
             Ok(SiteInput {
                 site: Site {
                     name: site.name.clone(),
@@ -299,8 +303,8 @@ fn site_input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Resu
                 copy: None,
                 service: external.endpoints.clone(),
                 authority: tls.and_then(|(_, fields)| fields.text("ca.crt")),
-                client: secret.as_ref().and_then(|name| observed.secrets.get(name)).cloned(),
-                secret,
+                client: client.and_then(|name| observed.secrets.get(name)).cloned(),
+                secret: named.map(str::to_owned),
             })
         }
         (None, Some(_)) => cluster_input(desired, site, bootstrapped_cluster(desired, observed, site)?),

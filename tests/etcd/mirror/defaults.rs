@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use etcd_client::{Permission, PutOptions};
-use quorate_mirror::agent::config::{ClientsRestart, Fence};
+use quorate_mirror::agent::config::{AgentConfig, ClientsRestart, Fence, Revisions};
 use quorate_mirror::agent::status::{AgentStatus, Confirmation, ProblemReason};
 use quorate_mirror::config::MirrorId;
 use quorate_mirror::store::checkpoint::SiteRecord;
@@ -202,4 +202,70 @@ async fn a_follower_of_an_earlier_release_is_fenced_only_after_an_edit_of_the_fe
         config.fence = Some(Fence::Roles { roles: Vec::new(), root });
     });
     until_writable(&pair.target, "/k/absent", false).await;
+}
+
+/// Makes the file that of a mirror of one prefix.
+fn of_prefix(file: &mut File, prefix: &str) {
+    file.change(|config| {
+        config.mappings = vec![["a", "b"].map(|site| (site.to_owned(), prefix.to_owned())).into()];
+    });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_mirrors_fence_one_role_and_switch_at_once() {
+    let (pair, first) = as_root().await;
+    let mut second = File::of(&pair);
+    second.change(|config| *config = AgentConfig { id: "second".to_owned(), ..first.config.clone() });
+    let mut files = [first, second];
+    let before = pair.target.etcd.permissions(WRITERS).await;
+    for (file, prefix) in files.iter_mut().zip(["/k/one/", "/k/two/"]) {
+        of_prefix(file, prefix);
+        file.change(|config| config.revisions = Some(Revisions::Rising));
+    }
+    let agents = files.each_ref().map(|file| Mirror::by_file(&file.path()));
+    for active in [["a", "a"], ["b", "a"], ["b", "b"], ["a", "a"], ["b", "b"]] {
+        for (file, active) in files.iter_mut().zip(active) {
+            file.change(|config| active.clone_into(&mut config.active));
+        }
+        for (agent, active) in agents.iter().zip(active) {
+            until_it_says(agent, "that it follows", follows(active)).await;
+        }
+        for (name, side) in [("a", &pair.source), ("b", &pair.target)] {
+            until_writable(side, "/k/one/absent", active[0] == name).await;
+            until_writable(side, "/k/two/absent", active[1] == name).await;
+            until_writable(side, "/k/other", true).await;
+        }
+    }
+    assert_eq!(pair.target.etcd.permissions(WRITERS).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edit_that_waits_for_approval_closes_no_key() {
+    let (pair, mut file) = as_root().await;
+    assert!(may_write(&pair.target, "/k/theirs/key").await);
+    of_prefix(&mut file, "/k/ours/");
+    let agent = Mirror::by_file(&file.path());
+    until_writable(&pair.target, "/k/ours/absent", false).await;
+
+    of_prefix(&mut file, "/k/theirs/");
+    let plan = until_it_says(&agent, "its plan", |said| said.plan.is_some()).await.plan.unwrap();
+    pass(Duration::from_secs(3)).await;
+    assert!(!may_write(&pair.target, "/k/ours/key").await);
+    assert!(pair.target.etcd.client_as(WRITERS).await.delete("/k/theirs/absent", None).await.is_ok());
+
+    file.change(|config| config.requests.resync = Some(plan.hash));
+    until_writable(&pair.target, "/k/theirs/absent", false).await;
+    until_writable(&pair.target, "/k/ours/absent", true).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_leaves_auth_on_that_no_fence_has_turned_on() {
+    let (pair, mut file) = as_root().await;
+    file.change(|config| config.sites.iter_mut().for_each(|site| site.fence_switches_auth = true));
+    let agent = Mirror::by_file(&file.path());
+    until_writable(&pair.target, "/k/absent", false).await;
+    until_it_says(&agent, "that it follows", follows("a")).await;
+    file.change(|config| "b".clone_into(&mut config.active));
+    until_it_says(&agent, "that it has switched", follows("b")).await;
+    assert!(may_write(&pair.target, "/k/new").await && !may_write(&pair.target, "/other").await);
 }

@@ -535,7 +535,7 @@ impl Site for SimulatedSite {
             if let Purpose::Follows(record) = purpose {
                 let world = self.world.get();
                 if world.bug == Bug::FollowerUnfenced || (has_record && world.data(site).is_closed) {
-                    return Ok(Removed { closure, was_unchanged: true });
+                    return Ok(Removed { closure, was_unchanged: true, has_enabled_auth: false });
                 }
                 when.push(Guard::Value(own_key("site"), record.to_vec()));
             }
@@ -559,7 +559,7 @@ impl Site for SimulatedSite {
                 Ok(())
             });
             removed.await.map_err(fence_error)?;
-            Ok(Removed { closure, was_unchanged: false })
+            Ok(Removed { closure, was_unchanged: false, has_enabled_auth: false })
         })
     }
 

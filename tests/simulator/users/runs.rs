@@ -1,5 +1,8 @@
 //! A fault at every request of the usual changes, and seeded runs that mix them.
 
+use std::collections::BTreeMap;
+
+use quorate_etcd::users::{Grant, PermissionKind};
 use std::time::{Duration, Instant};
 
 use quorate_plan::invariants::checked_plan;
@@ -175,4 +178,21 @@ fn no_seeded_run_of_users_breaks_an_invariant() {
         count += 1;
     }
     println!("measured: {count} runs of EtcdUsers, 0 violations");
+}
+
+#[test]
+fn a_user_that_is_created_behind_a_fence_can_write_as_soon_as_it_is_lifted() {
+    let events = [Fence(true), Apply { name: "shop", prefix: "/a/", password: false }, Settle];
+    let mut etcd = run_without_violation(serving_cluster(), &events).world.users.etcd;
+    let kinds = |roles: &BTreeMap<String, Vec<Grant>>| -> Vec<_> {
+        roles
+            .iter()
+            .filter(|(name, _)| name.ends_with("/shop"))
+            .flat_map(|(_, grants)| grants)
+            .map(|grant| grant.kind)
+            .collect()
+    };
+    assert_eq!(kinds(&etcd.roles), [PermissionKind::Read]);
+    etcd.open_fence();
+    assert_eq!(kinds(&etcd.roles), [PermissionKind::ReadWrite]);
 }

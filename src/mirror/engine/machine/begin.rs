@@ -262,7 +262,7 @@ impl Machine {
     /// Whether the checkpoint is of a format up to 5, whose copies of leased keys all have the shortest class.
     fn lacks_classes(&self) -> bool {
         let is_earlier = |(stored, _): &(Checkpoint, Vec<u8>)| {
-            stored.position.scan().is_none() && stored.last_change.is_none()
+            stored.last_change.is_none() && (stored.position.scan().is_none() || self.own.ledger.is_none())
         };
         self.settings.config.leases == LeasePolicy::Strip && self.stored.as_ref().is_some_and(is_earlier)
     }

@@ -17,6 +17,7 @@ use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::survey::Survey;
 use quorate_etcd::tls_failure::TlsFailure;
+use quorate_mirror::switchover::fenced_keys::{auth_user, fence_ids};
 use quorate_plan::desired::Desired;
 use quorate_plan::names;
 use quorate_plan::observed::member_volume::{Volume, holders};
@@ -332,8 +333,9 @@ async fn ask_for_fences(
     if !context.memory.is_due(&desired.uid, Question::Fences, FENCES_CHECK_INTERVAL) {
         return None;
     }
-    let asked = context.auth_store.list_fences(RootAccess { address: leader, identity });
-    tokio::time::timeout(FENCES_DEADLINE, asked).await.ok()?
+    let asked = context.auth_store.list_mirror_keys(RootAccess { address: leader, identity });
+    let keys = tokio::time::timeout(FENCES_DEADLINE, asked).await.ok()??;
+    Some(fence_ids(keys.iter().map(Vec::as_slice)))
 }
 
 /// Asks for the state of etcd's auth: always while it differs from the spec, and every [`AUTH_CHECK_INTERVAL`] while it is on as
@@ -370,15 +372,19 @@ async fn ask_for_auth_state(
     let ask = async |address: &Address| {
         let member = RootAccess { address, identity };
         if !context.auth_store.is_auth_enabled(member).await? {
-            return Ok::<_, AuthError>(Auth::Off);
+            return Ok::<_, AuthError>(Some(Auth::Off));
         }
         if !wanted {
             // The record of a fence is written before auth is turned on, and so is read afterwards.
-            let fences = context.auth_store.list_fences(member).await.ok_or(AuthError::Deadline)?;
-            return Ok(if fences.is_empty() { Auth::On } else { Auth::ForFence });
+            let keys = context.auth_store.list_mirror_keys(member).await.ok_or(AuthError::Deadline)?;
+            if keys.iter().any(|key| auth_user(key).is_some()) {
+                return Ok(Some(Auth::ForFence));
+            }
+            // Auth that a user has turned on by hand stays.
+            return Ok((!is_off).then_some(Auth::On));
         }
         let is_finished = last_state == Some(Auth::On) || context.auth_store.has_role(member, &user).await?;
-        Ok(if is_finished { Auth::On } else { Auth::Unfinished })
+        Ok(Some(if is_finished { Auth::On } else { Auth::Unfinished }))
     };
     // An ill member must not delay the observation, which its clients wait for.
     let in_turn = async |(turn, address): (u32, &Address)| {
@@ -388,7 +394,7 @@ async fn ask_for_auth_state(
     let mut answers: FuturesUnordered<_> = (0..).zip(addresses.values()).map(in_turn).collect();
     while let Some(answer) = answers.next().await {
         match answer {
-            Ok(found) => return Some(found),
+            Ok(found) => return found,
             Err(error) => {
                 tracing::debug!(error = %chain(&error), "a member has not answered whether auth is on");
             }
