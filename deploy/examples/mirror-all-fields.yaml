@@ -24,8 +24,10 @@ spec:
   # What follows are defaults, or examples of what has none.
   id: default
   # Only after the loss of a site, as status.failover says. It counts in that term only.
-  givesUp: {site: north, term: 7, attempt: 2, unfinishedScan: true}
+  givesUp: {site: north, term: 7, attempt: 2, unfinishedScan: true, clientsRestart: true}
   revisions: Independent
+  # Only for one switchover without rising revisions: the term that it ends.
+  clientsRestart: {term: 6}
   # Or, if all keys keep their names: `prefixes: [/catalogs/, /inventory/]`.
   mappings:
     - prefixes:

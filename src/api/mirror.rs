@@ -157,9 +157,7 @@ pub struct EtcdMirrorSpec {
     /// status.failover has the value to write. It applies to one failover, and is refused if the lost site answers. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gives_up: Option<GivesUp>,
-    /// Rising (a site becomes active only above the other one's revision, with the history of all its keys compacted, so a client
-    /// that resumes a watch there is told to list again) or Independent (each site counts its own revisions, and each switch needs
-    /// clientsRestart). Default: Rising for the whole keyspace, else Independent.
+    /// What happens to the revision when another site becomes active.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revisions: Option<Revisions>,
     /// Your confirmation that all clients restart after one switchover, where the revision cannot rise. Otherwise a client that
@@ -306,7 +304,9 @@ pub enum Confirmation {
     ClientsRestart,
 }
 
-/// What happens to the revision when another site becomes active.
+/// Rising (a site becomes active only above the other one's revision, with the history of all its keys compacted, so a client
+/// that resumes a watch there is told to list again) or Independent (each site counts its own revisions, and each switch needs
+/// clientsRestart). Default: Rising for the whole keyspace, else Independent.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Revisions {
     /// Each site counts its own.

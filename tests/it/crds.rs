@@ -395,7 +395,6 @@ fn a_mirror_of_two_sites_gets_the_documented_defaults() {
           },
           "leases": "Strip",
           "prune": false,
-          "revisions": "Independent",
           "sites": [
             {
               "clusterRef": {

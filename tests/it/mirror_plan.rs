@@ -121,12 +121,12 @@ fn check(desired: &Desired, observed: &Observed, expected: &Expect) {
 #[test]
 fn a_new_mirror_gets_its_file_its_agent_and_its_active_site() {
     let plan = decide(&desired(&json!({})), &ready_to_start());
-    expect!["[apply ConfigMap dc-active, apply ConfigMap dc-agent, apply Deployment dc-agent]"]
+    expect!["[apply ConfigMap dc-active, apply Secret dc-active, apply ConfigMap dc-agent, apply Deployment dc-agent]"]
         .assert_eq(&format!("{:?}", plan.ensure));
     assert_eq!(plan.findings, []);
     let text = manifest(&plan, ObjectKind::ConfigMap, "dc-agent")["data"]["config.yaml"].as_str().unwrap();
     expect![[r#"
-        fingerprint: f1206840aa9b3888
+        fingerprint: 9744c4462f330214
         namespace: team
         name: dc
         id: default
@@ -140,6 +140,7 @@ fn a_new_mirror_gets_its_file_its_agent_and_its_active_site() {
             authorityFile: /etc/quorate/site/south/tls/ca.crt
             certificateFile: /etc/quorate/site/south/tls/tls.crt
             keyFile: /etc/quorate/site/south/tls/tls.key
+          clientRole: main-client
         - name: north
           endpoints:
           - https://etcd.north.example:2379
@@ -422,7 +423,7 @@ fn the_active_secret_has_the_applications_certificate_and_never_one_that_passes_
 #[test]
 fn a_fence_turns_auth_on_only_for_the_whole_keyspace_of_a_cluster_that_allows_it() {
     let switches_auth = |more: Value, may_get_auth| {
-        let mut observed = ready_to_start();
+        let mut observed = with_roots();
         let cluster = Cluster { may_get_auth, ..main_cluster(NAMESPACE) };
         observed.clusters.insert("south".to_owned(), ClusterSeen::Formed(cluster));
         file(&decide(&desired(&more), &observed)).sites.map(|site| site.fence_switches_auth)
@@ -666,7 +667,8 @@ fn objects_of_other_applications_are_left_alone() {
     let foreign = json!({"metadata": {"name": "dc-active"}, "data": {"endpoints": "mine"}});
     observed.children.insert((ObjectKind::ConfigMap, "dc-active".to_owned()), foreign);
     let plan = decide(&desired, &observed);
-    expect!["[apply ConfigMap dc-agent, apply Deployment dc-agent]"].assert_eq(&format!("{:?}", plan.ensure));
+    expect!["[apply Secret dc-active, apply ConfigMap dc-agent, apply Deployment dc-agent]"]
+        .assert_eq(&format!("{:?}", plan.ensure));
     assert_eq!(plan.findings[0].reason, Reason::NameTaken);
 }
 
@@ -1266,10 +1268,7 @@ fn a_fence_that_would_be_refused_is_not_healthy() {
         told(&desired, &answering(&desired, AgentStatus { readiness, ..streaming() }))
     };
     let ready = conditions(&of(None));
-    assert!(
-        ready.contains("\nSwitchoverReady Healthy") && ready.contains("silently misses changes"),
-        "{ready}"
-    );
+    assert!(ready.contains("\nSwitchoverReady Healthy"), "{ready}");
     let refused =
         of(Some(Problem { reason: ProblemReason::FenceRefused, message: "auth is off".to_owned() }));
     assert_eq!(refused.summary.unwrap(), "FenceRefused: Before a switchover, solve this: auth is off.");

@@ -330,7 +330,7 @@ fn site_line(site: &SiteStatus, is_asked: bool) -> String {
         return format!("{name}  not asked  cluster {id}");
     }
     let how = if site.reachable { "ok" } else { "DOWN" };
-    let why = site.message.as_ref().map(|message| format!(", {message}")).unwrap_or_default();
+    let why = site.message.as_ref().map_or_default(|message| format!(", {message}"));
     let fenced = if site.fenced { ", read-only" } else { "" };
     format!("{name}  {how}{fenced}  cluster {id}{why}")
 }

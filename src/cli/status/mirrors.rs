@@ -50,6 +50,6 @@ pub(super) fn describe_problem(mirror: &EtcdMirror, cluster: &EtcdCluster) -> Op
 fn title(mirror: &EtcdMirror, cluster: &EtcdCluster) -> String {
     let other_namespace =
         mirror.namespace().filter(|_| mirror.metadata.namespace != cluster.metadata.namespace);
-    let namespace = other_namespace.map(|namespace| namespace + "/").unwrap_or_default();
+    let namespace = other_namespace.map_or_default(|namespace| namespace + "/");
     format!("EtcdMirror {namespace}{}", mirror.name_any())
 }

@@ -172,7 +172,7 @@ async fn grant_holding_leases(client: &Client, holding: HoldingLeases, class: Tt
     // If the user may not list leases, a grant is sent for each holding lease.
     let existing = with_deadline(client.lease_client().leases()).await;
     let existing: BTreeSet<i64> =
-        existing.map(|existing| existing.leases().iter().map(LeaseStatus::id).collect()).unwrap_or_default();
+        existing.map_or_default(|existing| existing.leases().iter().map(LeaseStatus::id).collect());
     let missing = holding.ids(class).filter(|id| !existing.contains(id)).map(|id| {
         let mut leases = client.lease_client();
         async move {

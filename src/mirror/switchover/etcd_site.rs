@@ -241,9 +241,7 @@ impl Site for EtcdSite {
             used_bytes: status.raft_used_db_size(),
             quota_bytes: status.db_size_quota(),
         };
-        self.send_within(DEADLINE, async move |client| {
-            Ok(read_status(&client).await?.map(health).unwrap_or_default())
-        })
+        self.send_within(DEADLINE, async move |client| Ok(read_status(&client).await?.map_or_default(health)))
     }
 
     fn list_writable<'a>(&'a self, writers: &'a Writers) -> Reply<'a, Vec<(String, Span)>, FenceError> {

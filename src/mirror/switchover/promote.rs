@@ -78,7 +78,7 @@ pub async fn promote(target: &Access, id: &MirrorId) -> Result<Promoted, Promote
     }
     // The permissions come before the leases, because applications wait for them.
     let let_in = give_back(target, id, false).await.map_err(|error| error.to_string());
-    let spans = keyspace.map(|keyspace| keyspace.spans(Side::Target)).unwrap_or_default();
+    let spans = keyspace.map_or_default(|keyspace| keyspace.spans(Side::Target));
     let leased = expire_held_keys(&client, id, &spans, &Expiry::All)
         .await
         .map_err(|error| describe_error(target, &error));

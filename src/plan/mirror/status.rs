@@ -451,7 +451,7 @@ impl StatusInputs<'_> {
         let lost = &failover.site;
         let remaining = &self.desired.other(&failover.site).name;
         let restart = if failover.clients_restart { " --clients-restart" } else { "" };
-        let gap = self.failover_gap_advice.as_ref().map(|gap| format!(" {gap}")).unwrap_or_default();
+        let gap = self.failover_gap_advice.as_ref().map_or_default(|gap| format!(" {gap}"));
         (!is_in_spec).then(|| format!(
             "To go on at {remaining} without {lost}, commit `active: {remaining}` and `{failover}`, or run: kubectl quorate \
              mirror switch {} --gives-up {lost}{restart}. Writes that only {lost} has will be missing.{gap}",

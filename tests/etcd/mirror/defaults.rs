@@ -55,7 +55,7 @@ async fn the_follower_is_read_only_for_mirrored_keys_and_follows_each_edit() {
     assert!(may_write(&pair.target, "/k/cache/page").await && may_write(&pair.source, "/k/active").await);
 
     file.change(|config| {
-        config.mappings = vec![["a", "b"].map(|site| (site.to_owned(), "/k/".to_owned())).into()]
+        config.mappings = vec![["a", "b"].map(|site| (site.to_owned(), "/k/".to_owned())).into()];
     });
     until_writable(&pair.target, "/other/absent", true).await;
     until_writable(&pair.target, "/k/absent", false).await;
@@ -143,7 +143,7 @@ async fn a_switchover_without_auth_and_with_a_prefix_needs_both_confirmations() 
     pair.source.etcd.fill("/k/", 10, 10).await;
     let mut file = File::of(&pair);
     file.change(|config| {
-        config.mappings = vec![["a", "b"].map(|site| (site.to_owned(), "/k/".to_owned())).into()]
+        config.mappings = vec![["a", "b"].map(|site| (site.to_owned(), "/k/".to_owned())).into()];
     });
     let agent = Mirror::by_file(&file.path());
     let said =
@@ -164,7 +164,7 @@ async fn a_switchover_without_auth_and_with_a_prefix_needs_both_confirmations() 
         .message;
     assert!(message.contains("fence: Manual") && message.contains("clientsRestart: {term: 1}"), "{message}");
     file.change(|config| {
-        (config.fence, config.clients_restart) = (Some(Fence::Manual), Some(ClientsRestart { term: 2 }))
+        (config.fence, config.clients_restart) = (Some(Fence::Manual), Some(ClientsRestart { term: 2 }));
     });
     until_it_says(&agent, "that this is for another term", waits_for(ProblemReason::RestartUnconfirmed))
         .await;

@@ -48,7 +48,7 @@ async fn after_moves(revisions: Option<Revisions>, moves: usize) -> (String, Str
     let mut file = File::of(&pair);
     file.change(|config| {
         (config.fence, config.clients_restart) =
-            (Some(Fence::Manual), revisions.map(|_| ClientsRestart { term: 1 }))
+            (Some(Fence::Manual), revisions.map(|_| ClientsRestart { term: 1 }));
     });
     let (mut sites, folder, [address, _]) =
         (Sites::of(pair, file, revisions), TempDir::new().unwrap(), own_addresses());

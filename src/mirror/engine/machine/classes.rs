@@ -4,40 +4,11 @@
 //! the source. So a promotion needs no source to let it expire no earlier than there. A lease that the source no longer has is of the
 //! shortest class, because the deletes of its keys follow.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::Machine;
 use crate::config::LeasePolicy;
 use crate::engine::resync::{Difference, Differing, PageEntry};
 use crate::engine::transaction::{Lease, Op, TtlClass};
 use crate::keyspace::Fate;
-
-/// Ticks for which the class of a lease is remembered: a minute. A client may grant the same ID again with another TTL.
-const REMEMBERED_TICKS: u64 = 600;
-
-#[derive(Clone, Debug, Default)]
-pub(super) struct Classes {
-    /// By the ID of a source lease.
-    of_leases: BTreeMap<i64, TtlClass>,
-    /// The tick at which `of_leases` was last cleared.
-    cleared_at: u64,
-    /// The classes whose holding leases this run has found or granted.
-    pub(super) granted: BTreeSet<TtlClass>,
-}
-
-impl Classes {
-    /// Takes the TTLs in seconds that source leases were granted with.
-    pub(super) fn learn(&mut self, ttls: Vec<(i64, i64)>) {
-        self.of_leases.extend(ttls.into_iter().map(|(id, seconds)| (id, TtlClass::of(seconds))));
-    }
-
-    pub(super) fn forget_if_old(&mut self, now: u64) {
-        if now >= self.cleared_at + REMEMBERED_TICKS {
-            self.of_leases.clear();
-            self.cleared_at = now;
-        }
-    }
-}
 
 impl Machine {
     /// Has the unknown ones among these source leases requested. Returns whether there are none.

@@ -39,7 +39,7 @@ pub use leases::{LeaseAnswer, LeaseRequest};
 use quorate_etcd::ClusterId;
 use quorate_report::mirror::status::WaitingPlan;
 
-use self::state::{Baseline, Clearance, Count, HistoryCheck, Record, Review};
+use self::state::{Baseline, Classes, Clearance, Count, HistoryCheck, Record, Review};
 use super::assembler::{Assembler, Canceled, Response};
 use super::batch::Revision;
 use super::resync::{Counts, Owned, Page};
@@ -417,7 +417,7 @@ pub struct Machine {
     position: Position,
     policy: InitialSyncPolicy,
     in_flight: Option<InFlightWrite>,
-    classes: classes::Classes,
+    classes: Classes,
     leases: leases::LeaseLedger,
     link: Link,
     /// Set while a sample is requested.
@@ -593,7 +593,7 @@ impl Machine {
             stored: None,
             position: Position::Stream { revision: 0, offset: 0 },
             in_flight: None,
-            classes: classes::Classes::default(),
+            classes: Classes::default(),
             leases: leases::LeaseLedger::default(),
             link: Link::Down,
             pending_sample: None,

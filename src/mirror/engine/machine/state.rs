@@ -1,10 +1,16 @@
 //! Parts of the machine's state.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::pages::Bound;
 use crate::engine::plan::Tally;
+use crate::engine::transaction::TtlClass;
 use crate::keyspace::Keyspace;
 use crate::store::checkpoint::{LastChange, SourceIdentity};
 use crate::store::ledger::{Approval, RevisionSet};
+
+/// Ticks for which the class of a lease is remembered: a minute. A client may grant the same ID again with another TTL.
+const REMEMBERED_TICKS: u64 = 600;
 
 /// What was known about the source when a sample was requested. A lower sample means that the source was restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,4 +94,29 @@ pub(super) enum Record {
     Claims,
     Configs,
     Ledger,
+}
+
+/// The classes of the source's leases.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Classes {
+    /// By the ID of a source lease.
+    pub(super) of_leases: BTreeMap<i64, TtlClass>,
+    /// The tick at which `of_leases` was last cleared.
+    cleared_at: u64,
+    /// The classes whose holding leases this run has found or granted.
+    pub(super) granted: BTreeSet<TtlClass>,
+}
+
+impl Classes {
+    /// Takes the TTLs in seconds that source leases were granted with.
+    pub(super) fn learn(&mut self, ttls: Vec<(i64, i64)>) {
+        self.of_leases.extend(ttls.into_iter().map(|(id, seconds)| (id, TtlClass::of(seconds))));
+    }
+
+    pub(super) fn forget_if_old(&mut self, now: u64) {
+        if now >= self.cleared_at + REMEMBERED_TICKS {
+            self.of_leases.clear();
+            self.cleared_at = now;
+        }
+    }
 }
