@@ -45,7 +45,7 @@ impl ControlPlane {
             });
             file(name, &config.to_string());
         }
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let directory = files.path().display();
         let mut etcd = Command::new(program("3.6", "etcd"));
         etcd.args(["--unsafe-no-fsync", "--listen-client-urls", ETCD, "--advertise-client-urls", ETCD]);

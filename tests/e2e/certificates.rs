@@ -354,7 +354,7 @@ pub(crate) fn brought(
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name.push(DnType::CommonName, name);
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         (parameters.self_signed(&key).unwrap().pem(), Issuer::new(parameters, key))
     };
     let leaf = |(trust, issuer): &(String, Issuer<'_, KeyPair>), name: &str, dns: &[String]| {
@@ -362,7 +362,7 @@ pub(crate) fn brought(
         parameters.distinguished_name.push(DnType::CommonName, name);
         parameters.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         BTreeMap::from([
             ("tls.crt".to_owned(), parameters.signed_by(&key, issuer).unwrap().pem()),
             ("tls.key".to_owned(), key.serialize_pem()),
@@ -419,7 +419,7 @@ async fn a_damaged_revocation_list_is_written_again() {
 async fn a_changed_token_key_is_reported_until_the_user_restarts_the_members() {
     story("token-key", async |story| {
         let new_key = || {
-            let key = rcgen::KeyPair::generate().unwrap().serialize_pem();
+            let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
             secret("main-jwt", &BTreeMap::from([("jwt-token.pem".to_owned(), key)]))
         };
         let api = story.api::<Secret>();
@@ -446,7 +446,7 @@ async fn a_changed_token_key_is_reported_until_the_user_restarts_the_members() {
 #[tokio::test]
 async fn an_expired_ca_is_reported_with_advice_that_works() {
     story("expired-ca", async |story| {
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let (api, parameters) = (story.api::<Secret>(), PatchParams::default());
         let short = time::Duration::seconds(75);
         let (ca, mut secrets) = signed_by_one_ca(&story.namespace, &key);
@@ -502,7 +502,7 @@ fn signed_by_one_ca(
     let members = format!("*.main-peers.{namespace}.svc");
     let leaf = rcgen::CertificateParams::new([format!("{members}.cluster.local"), members]).unwrap();
     let secrets = ["server", "peer", "operator", "client"].map(|use_| {
-        let own = rcgen::KeyPair::generate().unwrap();
+        let own = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let certificate = leaf.signed_by(&own, &rcgen::Issuer::from_params(&ca, key)).unwrap().pem();
         let data = [("tls.crt".to_owned(), certificate), ("tls.key".to_owned(), own.serialize_pem())];
         (format!("main-{use_}"), BTreeMap::from(data))

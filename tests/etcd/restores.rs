@@ -220,7 +220,7 @@ pub(crate) async fn apiserver_at(
     folder: &Path,
     flags: &[&str],
 ) -> (Running, kube::Client) {
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     fs::write(folder.join("accounts.key"), key.serialize_pem()).unwrap();
     fs::write(folder.join("accounts.pub"), key.public_key_pem()).unwrap();
     fs::write(folder.join("tokens"), "secret,admin,admin,system:masters\n").unwrap();

@@ -1191,7 +1191,10 @@ fn a_copied_certificate_is_reported_before_it_expires() {
     let reason = |(year, month, day)| {
         let mut parameters = rcgen::CertificateParams::default();
         parameters.not_after = rcgen::date_time_ymd(year, month, day);
-        let pem = parameters.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
+        let pem = parameters
+            .self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap()
+            .pem();
         let mut observed = answering(&desired, streaming());
         observed.secrets.get_mut("north-client").unwrap().0.insert("tls.crt".to_owned(), pem.into_bytes());
         told(&desired, &observed).reason.unwrap()

@@ -50,7 +50,7 @@ struct Ca {
 
 impl Ca {
     fn new(name: &'static str) -> Self {
-        Self { name, key: KeyPair::generate().unwrap() }
+        Self { name, key: KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap() }
     }
 
     fn parameters(&self, from_day: i64, to_day: i64) -> CertificateParams {
@@ -76,7 +76,10 @@ impl Ca {
     /// A Secret with a certificate for all uses that is valid until day 1000.
     fn secret(&self, intermediates: &str, trusted: &str) -> Secret {
         let names = ["*.main-peers.test.svc", "*.main-peers.test.svc.cluster.local"].map(str::to_owned);
-        let (mut parameters, key) = (CertificateParams::new(names).unwrap(), KeyPair::generate().unwrap());
+        let (mut parameters, key) = (
+            CertificateParams::new(names).unwrap(),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        );
         parameters.not_after = date(1000);
         let chain = parameters.signed_by(&key, &self.issuer()).unwrap().pem() + intermediates;
         secret(&[("tls.crt", &chain), ("tls.key", &key.serialize_pem()), ("ca.crt", trusted)])

@@ -100,7 +100,7 @@ fn ca(name: &str) -> Ca {
     let mut parameters = CertificateParams::default();
     parameters.distinguished_name.push(DnType::CommonName, name);
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     Ca { pem: parameters.self_signed(&key).unwrap().pem(), issuer: Issuer::new(parameters, key) }
 }
 
@@ -114,7 +114,7 @@ fn parameters(names: &[&str], usages: &[Usage]) -> CertificateParams {
 
 impl Ca {
     fn leaf(&self, names: &[&str], usages: &[Usage]) -> Fields {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let certificate = parameters(names, usages).signed_by(&key, &self.issuer).unwrap().pem();
         fields((&certificate, &key.serialize_pem()), &self.pem)
     }
@@ -186,7 +186,7 @@ fn missing_fields_and_names_expiry_and_a_wrong_user_are_reported() {
     assert!(at("2126-11-20T00:00:00Z")[0].starts_with("own-server: tls.crt ends at 2126-"));
     assert!(at("2127-01-01T00:00:00Z")[0].starts_with("own-server: tls.crt ended at 2126-"));
 
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut user = parameters(&[], &BOTH);
     user.distinguished_name.push(DnType::CommonName, "app");
     let user = fields((&user.signed_by(&key, &ca.issuer).unwrap().pem(), &key.serialize_pem()), &ca.pem);
@@ -202,7 +202,7 @@ fn missing_fields_and_names_expiry_and_a_wrong_user_are_reported() {
 #[test]
 fn one_certificate_for_everything_is_refused_if_it_is_an_authority() {
     let one = |is_ca: IsCa| {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut parameters = parameters(&NAMES, &BOTH);
         parameters.is_ca = is_ca;
         let certificate = parameters.self_signed(&key).unwrap().pem();
@@ -556,7 +556,8 @@ fn a_mirror_has_all_cas_and_no_key_of_a_file_however_an_editor_has_saved_it() {
 
 #[test]
 fn what_is_wrong_with_the_files_of_a_ca_is_named() {
-    let (good, key) = (AUTHORITY, KeyPair::generate().unwrap().serialize_pem());
+    let (good, key) =
+        (AUTHORITY, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem());
     let misplaced = format!("tls.crt {MISPLACED_MARKER} 1,");
     let cases = [
         ("", key.as_str(), "tls.crt is empty"),
@@ -584,7 +585,8 @@ fn what_is_wrong_with_the_files_of_a_ca_is_named() {
 fn common_names_that_defeat_auth_or_have_no_user_are_reported() {
     let ca = ca("clients");
     let named = |name: &str| {
-        let (mut parameters, key) = (parameters(&NAMES, &BOTH), KeyPair::generate().unwrap());
+        let (mut parameters, key) =
+            (parameters(&NAMES, &BOTH), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         parameters.distinguished_name.push(DnType::CommonName, name);
         fields((&parameters.signed_by(&key, &ca.issuer).unwrap().pem(), &key.serialize_pem()), &ca.pem)
     };

@@ -29,7 +29,7 @@ struct Leaf<'a> {
 /// Creates all certificates and kubeconfigs of the control plane and the nodes.
 pub(crate) fn make(cluster: &Cluster) -> Result<()> {
     fs::create_dir_all(cluster.path("pki"))?;
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut authority = CertificateParams::default();
     authority.distinguished_name.push(DnType::CommonName, format!("{} test authority", cluster.name));
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -107,7 +107,7 @@ fn issue(cluster: &Cluster, issuer: &Issuer<&KeyPair>, leaf: &Leaf) -> Result<()
     for address in *addresses {
         parameters.subject_alt_names.push(SanType::IpAddress(*address));
     }
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     write(cluster, &format!("{file}.crt"), &parameters.signed_by(&key, issuer)?.pem())?;
     write(cluster, &format!("{file}.key"), &key.serialize_pem())?;
     write(cluster, &format!("{file}.pub"), &key.public_key_pem())?;

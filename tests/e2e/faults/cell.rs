@@ -522,7 +522,7 @@ impl Scene<'_> {
     async fn spoil_certificate(&self, expired: bool) -> Undo {
         let secrets: Api<Secret> = self.story.api();
         let name = format!("{}-tls", self.target);
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut parameters = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
         let mut authority = parameters.self_signed(&key).unwrap();
         if expired {

@@ -16,7 +16,7 @@ pub struct Certificates {
 
 /// Value of `--auth-token` for tokens that are signed with a new key.
 pub(crate) fn signed_tokens(folder: &Path, seconds: u32) -> String {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let (private, public) = (folder.join("token.key"), folder.join("token.pem"));
     fs::write(&private, key.serialize_pem()).unwrap();
     fs::write(&public, key.public_key_pem()).unwrap();
@@ -30,7 +30,7 @@ impl Certificates {
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name.push(DnType::CommonName, "authority");
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         fs::write(folder.join("ca.pem"), parameters.self_signed(&key).unwrap().pem()).unwrap();
         let authority = Issuer::new(parameters, key);
         let certificates = Self { folder: folder.to_owned(), addresses: addresses.to_vec(), authority };
@@ -54,7 +54,7 @@ impl Certificates {
         parameters.distinguished_name.push(DnType::CommonName, name);
         parameters.subject_alt_names = names;
         parameters.not_after = (SystemTime::now() + life).into();
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         self.write(&format!("{name}.pem"), &parameters.signed_by(&key, &self.authority).unwrap().pem());
         self.write(&format!("{name}.key"), &key.serialize_pem());
     }

@@ -106,7 +106,7 @@ fn new_ca(
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let failed = |source| IssueError::Certificate { name: name.clone(), source };
-    let key = KeyPair::generate().map_err(failed)?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
     let certificate = parameters.self_signed(&key).map_err(failed)?;
     Ok((parameters, KeyPairPem { certificate: certificate.pem(), key: key.serialize_pem() }))
 }
@@ -205,7 +205,12 @@ pub fn revocation_list(
     });
     let name = "revocation list";
     let signed = by_ca.map_or_else(
-        || list.signed_by(&Issuer::new(certificate_parameters(name, now, now), KeyPair::generate()?)),
+        || {
+            list.signed_by(&Issuer::new(
+                certificate_parameters(name, now, now),
+                KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+            ))
+        },
         Ok,
     );
     Ok(signed.map_err(|source| IssueError::Certificate { name: name.to_owned(), source })?.der().to_vec())
@@ -249,7 +254,7 @@ fn sign_certificate(
     signer: &KeyPairPem,
 ) -> Result<KeyPairPem, IssueError> {
     let failed = |source| IssueError::Certificate { name: name.to_owned(), source };
-    let key = KeyPair::generate().map_err(failed)?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
     let signer_key = KeyPair::from_pem(&signer.key).map_err(failed)?;
     let issuer = Issuer::from_ca_cert_pem(&signer.certificate, signer_key).map_err(failed)?;
     let certificate = parameters.signed_by(&key, &issuer).map_err(failed)?;
