@@ -535,7 +535,7 @@ spec:
                 description: "Whether scans may delete mirrored keys that only the target has. If false, they need the approval of status.plan. Default: false."
                 type: boolean
               revisions:
-                description: What happens to the revision when another site becomes active.
+                description: "Rising (a site becomes active only above the other one's revision, with the history of all its keys compacted, so a client that resumes a watch there is told to list again) or Independent (each site counts its own revisions, and each switch needs clientsRestart). Default: Rising for the whole keyspace, else Independent."
                 enum:
                 - Independent
                 - Rising

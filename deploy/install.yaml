@@ -81,7 +81,7 @@ spec:
       openAPIV3Schema:
         description: "An etcd cluster: its members, their volumes, certificates and Services. An empty spec gives three members with TLS, volumes of 8Gi and a PodDisruptionBudget."
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -3554,7 +3554,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               auth:
-                description: "Whether etcd's access control was Enabled or Disabled when last checked, or Unfinished: on, but the client certificate has no user yet. Absent if spec.auth was never used."
+                description: "Whether etcd's access control was Enabled or Disabled when last checked, or Unfinished: on, but the client certificate has no user yet; or Fence: on only while a mirror's fence needs it. Absent if neither has used it."
                 nullable: true
                 type: string
               authority:
@@ -3762,8 +3762,8 @@ spec:
               fencedBy:
                 description: >-
                   IDs of the mirrors whose fences keep applications from writing, as last
-                  checked. A mirror's target has one after a switchover; kubectl quorate mirror unfence
-                  lifts one whose mirror is gone.
+                  checked. A mirror's target usually has one; kubectl quorate mirror unfence lifts one
+                  whose mirror is gone.
                 items:
                   type: string
                 type: array
@@ -4408,7 +4408,7 @@ spec:
           Replaces one member of an etcd cluster by a new one, once. The operator creates
           such objects for its own repairs, too.
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -4771,7 +4771,7 @@ spec:
       openAPIV3Schema:
         description: "An exact copy of an etcd's keyspace in another etcd. Of the two sites one is active: clients write there, and the other site follows. An edit of spec.active switches the sites."
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -4957,13 +4957,26 @@ spec:
                     nullable: true
                     type: string
                 type: object
+              clientsRestart:
+                description: "Your confirmation that all clients restart after one switchover, where the revision cannot rise. Otherwise a client that resumes a watch would silently miss changes. Default: none."
+                nullable: true
+                properties:
+                  term:
+                    description: "The term that the switchover ends: status.term. In any other term this has no effect, so it may stay in Git."
+                    format: int64
+                    maximum: 1000000000.0
+                    minimum: 1.0
+                    type: integer
+                required:
+                - term
+                type: object
               fence:
-                description: "How writers of the old site are kept out while the sites are switched. Without it a switch is refused, unless you confirm for this one switch that the writers are stopped: kubectl quorate mirror switch --to SITE --writers-stopped."
+                description: "How writers are kept out of the site that follows, and out of the old site during a switch. Default: by roles, wherever the agent can be root. Elsewhere you confirm for each switch that the writers are stopped: kubectl quorate mirror switch --to SITE --writers-stopped."
                 nullable: true
                 properties:
                   mode:
                     default: Roles
-                    description: "Roles (at the old site the writers' roles lose their permissions to write mirrored keys before the last changes are copied, and get them back when the site is active again; a switch is refused if auth is off or another role may still write) or Manual (you promise to stop the writers before every change of active). To promise it for one switch only, leave fence out and use kubectl quorate mirror switch --to SITE --writers-stopped. Default: Roles."
+                    description: "Roles (while a site follows, the writers' roles cannot write its mirrored keys; a switch fences the old site before the last changes are copied, and is refused if another role may still write) or Manual (no site is fenced, and you promise to stop the writers before every change of active). Default: Roles."
                     enum:
                     - Roles
                     - Manual
@@ -4978,7 +4991,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   root:
-                    description: "Credentials of etcd's user root, in mode Roles: at most one entry for each site. At a site with clusterRef the agent always connects as root in this mode, because the user of the applications, which it uses otherwise, may be kept out. Default: an external site's own Secrets, and the Secret NAME-operator of an EtcdCluster in this namespace whose certificates the operator issues. Any other site needs an entry."
+                    description: "Credentials of etcd's user root, in mode Roles: at most one entry for each site. At a site with clusterRef the agent connects as root wherever it can, because the user of the applications, which it uses otherwise, may be kept out. Default: an external site's own Secrets, and the Secret NAME-operator of an EtcdCluster in this namespace whose certificates the operator issues. Any other site needs an entry."
                     items:
                       description: Credentials of etcd's user root at a site.
                       properties:
@@ -5046,6 +5059,9 @@ spec:
                     minimum: 1.0
                     nullable: true
                     type: integer
+                  clientsRestart:
+                    description: "Whether all clients restart after the failover. Required where the revision cannot rise. Default: false."
+                    type: boolean
                   site:
                     description: Name of the lost site.
                     maxLength: 63
@@ -5076,7 +5092,7 @@ spec:
                 - messageExpression: "'id cannot change (' + oldSelf + ' -> ' + self + '): the checkpoint in etcd is stored under it. Keep ' + oldSelf + ', or create a new EtcdMirror.'"
                   rule: self == oldSelf
               ignore:
-                description: "Regular expressions for keys that are neither copied nor deleted. Each must match the whole key. Default: none. An edit takes effect like an edit of mappings."
+                description: "Regular expressions for keys that are neither copied nor deleted. Each must match the whole key, such as /cache/.* for all keys below /cache/. A new one in the form of a glob or a bare prefix is refused. Default: none. An edit takes effect like an edit of mappings."
                 items:
                   maxLength: 4096
                   type: string
@@ -5086,6 +5102,15 @@ spec:
                 x-kubernetes-validations:
                 - message: "ignore: a pattern must have from 1 to 1024 characters, because every key is matched with it. Use several short patterns."
                   rule: self.all(pattern, pattern.size() > 0 && pattern.size() <= 1024)
+                - message: "ignore: a new pattern looks like a glob or a bare prefix, such as /cache/* or /cache/, so the keys would be copied. Use a regular expression that matches the whole key, such as /cache/.* for the keys below /cache/."
+                  optionalOldSelf: true
+                  rule: >-
+                    oldSelf.hasValue() || self.all(pattern,
+                    !pattern.matches(r'(?s)^\*|/\*|/$|^(\\.|\[(\\.|[^\]\\])*\]|[^\\\[])*[a-zA-Z0-9_:-]\*'))
+                - message: "ignore: a new pattern looks like a glob or a bare prefix, such as /cache/* or /cache/, so the keys would be copied. Use a regular expression that matches the whole key, such as /cache/.* for the keys below /cache/."
+                  rule: >-
+                    self.all(pattern, pattern in oldSelf ||
+                    !pattern.matches(r'(?s)^\*|/\*|/$|^(\\.|\[(\\.|[^\]\\])*\]|[^\\\[])*[a-zA-Z0-9_:-]\*'))
               ignoreSite:
                 description: "Name of the site at which the patterns of ignore are matched with the names of keys, whichever site is active. Default: the site that is active when the mirror starts for the first time."
                 maxLength: 63
@@ -5124,7 +5149,7 @@ spec:
                 type: object
               leases:
                 default: Strip
-                description: "What happens to keys with a lease: Strip (they are copied without the lease and do not expire in the target; when the target becomes active, their owners have a minute to write them again), Skip (they are not copied) or Recreate (they are copied with leases of the same IDs, which the agent keeps alive as long as those of the active site; when the target becomes active, their owners must keep them alive there). After an edit both sides are compared. Default: Strip."
+                description: "What happens to keys with a lease: Strip (they are copied without the lease and do not expire in the target; when the target becomes active, they expire no earlier than at the old site), Skip (they are not copied) or Recreate (they are copied with leases of the same IDs, which the agent keeps alive as long as those of the active site; when the target becomes active, their owners must keep them alive there). After an edit both sides are compared. Default: Strip."
                 enum:
                 - Strip
                 - Skip
@@ -5172,16 +5197,31 @@ spec:
                 maxItems: 32
                 type: array
                 x-kubernetes-list-type: atomic
+              prefixes:
+                description: "Key prefixes to mirror, such as /app/, which have the same name at both sites. It cannot be used with mappings. Default: the whole keyspace. An edit takes effect like an edit of mappings."
+                items:
+                  maxLength: 512
+                  type: string
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - message: "prefixes overlap: one begins with another one, so a key would be mirrored twice. Keep only the shorter one."
+                  rule: self.all(one, self.exists_one(other, one.startsWith(other)))
+                - message: >-
+                    prefixes may not begin with /__quorate/mirror/, where mirrors keep their
+                    checkpoints. Use another prefix.
+                  rule: self.all(prefix, !prefix.startsWith('/__quorate/mirror/'))
               prune:
                 default: false
                 description: "Whether scans may delete mirrored keys that only the target has. If false, they need the approval of status.plan. Default: false."
                 type: boolean
               revisions:
-                default: Independent
-                description: "Independent (each site counts its own revisions, so a client that resumes a watch at the other site silently misses changes) or Rising (a site becomes active only above the other one's revision, with all of its history compacted, so such a client is told to list again). Rising cannot be used with mappings. Default: Independent."
+                description: "Rising (a site becomes active only above the other one's revision, with the history of all its keys compacted, so a client that resumes a watch there is told to list again) or Independent (each site counts its own revisions, and each switch needs clientsRestart). Default: Rising for the whole keyspace, else Independent."
                 enum:
                 - Independent
                 - Rising
+                nullable: true
                 type: string
               sites:
                 description: >-
@@ -5227,7 +5267,7 @@ spec:
                           - name
                           type: object
                         clientSecret:
-                          description: "Name of the Secret with which applications reach this site. It is only published, in the ConfigMap of the active site. Default: tlsSecretRef; but none with a fence of roles, which the agent's own user passes."
+                          description: "Name of the Secret with which applications reach this site. While the site is active, its certificate is in the Secret NAME-active. Default: tlsSecretRef with fence.mode Manual; else none, because the agent's own user passes a fence."
                           maxLength: 253
                           minLength: 1
                           nullable: true
@@ -5361,6 +5401,10 @@ spec:
               rule: "!has(self.mappings) || self.sites.size() != 2 || self.mappings.all(mapping, mapping.prefixes.size() == 2 && self.sites.all(site, site.name in mapping.prefixes))"
             - message: "mappings overlap: at one of the sites a prefix begins with another one, so a key would be mirrored twice. Use prefixes of which none begins with another."
               rule: "!has(self.mappings) || self.mappings.exists(mapping, self.sites.exists(site, !(site.name in mapping.prefixes))) || self.sites.all(site, self.mappings.all(one, self.mappings.exists_one(other, one.prefixes[site.name].startsWith(other.prefixes[site.name]))))"
+            - message: >-
+                prefixes and mappings both select the keys. Use only mappings, with the same
+                prefix for both sites where the names stay.
+              rule: "!has(self.prefixes) || self.prefixes.size() == 0 || !has(self.mappings) || self.mappings.size() == 0"
             - message: "fence.root must have one entry for each site that is external and has no Secret: roles are changed as root at both sites. Use an entry with authSecretRef."
               rule: "!has(self.fence) || self.fence.mode != 'Roles' || self.sites.size() != 2 || self.sites.all(site, !has(site.external) || has(site.external.tlsSecretRef) || has(site.external.authSecretRef) || (has(self.fence.root) && self.fence.root.exists(root, root.site == site.name)))"
             - messageExpression: "'fence.root has a site that is no name in sites. Use ' + self.sites[0].name + ' or ' + self.sites[1].name + '.'"
@@ -5375,10 +5419,6 @@ spec:
                 givesUp.site must name the lost site, and active the other one. Use both as
                 status.failover says; or remove givesUp to switch back to a site that has returned.
               rule: "!has(self.givesUp) || (self.givesUp.site != self.active && self.sites.exists(site, site.name == self.givesUp.site))"
-            - message: >-
-                revisions Rising compacts the history of all keys, also of other applications
-                outside the mappings. Use Independent, or remove mappings.
-              rule: "!has(self.revisions) || self.revisions != 'Rising' || !has(self.mappings) || self.mappings.size() == 0"
           status:
             default:
               observedGeneration: -1
@@ -5455,6 +5495,17 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              confirmations:
+                description: "What you must confirm for a switchover: WritersStopped if no fence is possible, ClientsRestart if the revision cannot rise."
+                items:
+                  description: What you must confirm for a switchover.
+                  enum:
+                  - WritersStopped
+                  - ClientsRestart
+                  type: string
+                maxItems: 2
+                type: array
+                x-kubernetes-list-type: atomic
               failover:
                 description: >-
                   What to write into spec.givesUp if its site is lost for good. Present while
@@ -5469,6 +5520,9 @@ spec:
                     minimum: 1.0
                     nullable: true
                     type: integer
+                  clientsRestart:
+                    description: "Whether all clients restart after the failover. Required where the revision cannot rise. Default: false."
+                    type: boolean
                   site:
                     description: Name of the lost site.
                     maxLength: 63
@@ -5652,7 +5706,9 @@ spec:
                     type: boolean
                 type: object
               revisionGap:
-                description: "By how much the revision would go back in a switch. With revisions: Rising, how many revisions the agent has yet to add. While a site does not answer, it is the last value."
+                description: >-
+                  By how much the revision would go back in a switch. Where revisions rise, how
+                  many the agent has yet to add. While a site does not answer, it is the last value.
                 format: int64
                 nullable: true
                 type: integer
@@ -5665,6 +5721,9 @@ spec:
                       description: etcd's cluster ID in hexadecimal digits.
                       nullable: true
                       type: string
+                    fenced:
+                      description: Whether a fence keeps writers out of the site.
+                      type: boolean
                     message:
                       description: What is wrong with the site.
                       nullable: true
@@ -5860,7 +5919,7 @@ spec:
       openAPIV3Schema:
         description: A backup of an etcd cluster, made once. Deleting the object keeps the file.
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -6300,7 +6359,7 @@ spec:
           Regular backups of an etcd cluster. The first one is made at once. Deleting the
           object keeps the files.
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -6812,7 +6871,7 @@ spec:
           Replaces the data of an etcd cluster with a backup or with the data of a
           surviving member, once. All members stop for it; a backup is checked first.
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -7390,7 +7449,7 @@ spec:
           A user and a role NAMESPACE/NAME in an etcd cluster, and the Secret NAME-etcd
           with which an application connects as that user.
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -7588,7 +7647,7 @@ kind: ClusterRole
 metadata:
   name: quorate-operator
   labels:
-    quorate.dev/release: "v0.4.0"
+    quorate.dev/release: "v0.5.0"
 rules:
   - apiGroups: [quorate.dev]
     resources: [etcdclusters, etcdmirrors, etcdbackups, etcdbackupschedules, etcdrestores]
@@ -7776,7 +7835,7 @@ metadata:
   name: quorate-operator
   namespace: quorate-system
   labels:
-    quorate.dev/release: "v0.4.0"
+    quorate.dev/release: "v0.5.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -7806,8 +7865,8 @@ metadata:
   labels:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "v0.4.0"
-    quorate.dev/release: "v0.4.0"
+    app.kubernetes.io/version: "v0.5.0"
+    quorate.dev/release: "v0.5.0"
 spec:
   replicas: 2
   selector:
@@ -7859,7 +7918,7 @@ spec:
       containers:
         - name: operator
           # The operator reads this from its Pod, for the guard, agents and backups.
-          image: ghcr.io/quorate/quorate:v0.4.0
+          image: ghcr.io/quorate/quorate:v0.5.0
           imagePullPolicy: IfNotPresent
           args: [operator]
           env:
@@ -8153,6 +8212,85 @@ spec:
     - expression: "!quantity(string(variables.new.resources.?limits.?memory.orValue('1Gi'))).isLessThan(quantity('16Mi'))"
       messageExpression: "object.metadata.name + ': etcd cannot start with a memory limit below 16Mi. The unit m means a thousandth of a byte: use Mi'"
 ---
+# Source: quorate/templates/mirror-warnings.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: mirror-edits.quorate.dev
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [quorate.dev]
+        apiVersions: [v1alpha1]
+        operations: [UPDATE]
+        resources: [etcdmirrors]
+  matchConditions:
+    - name: has-run
+      expression: oldObject.?status.?term.hasValue()
+  variables:
+    - name: new
+      expression: object.spec
+    - name: old
+      expression: oldObject.spec
+    - name: source
+      expression: oldObject.status.?source.orValue(variables.old.active)
+    - name: givesUp
+      expression: has(variables.new.givesUp) && variables.new.?givesUp != variables.old.?givesUp
+    - name: selections
+      expression: >-
+        [variables.old, variables.new].map(spec, spec.?prefixes.orValue([]).map(prefix, [prefix, prefix]) +
+        spec.?mappings.orValue([]).map(mapping, variables.old.sites.map(site, mapping.prefixes[site.name])))
+    - name: scans
+      expression: >-
+        !sets.equivalent(variables.selections[0], variables.selections[1]) ||
+        !sets.equivalent(variables.old.?ignore.orValue([]), variables.new.?ignore.orValue([])) ||
+        variables.old.?ignoreSite.orValue(variables.source) != variables.new.?ignoreSite.orValue(variables.source) ||
+        variables.old.?leases.orValue('Strip') != variables.new.?leases.orValue('Strip')
+    - name: resyncs
+      expression: >-
+        object.metadata.?annotations[?'quorate.dev/resync'].hasValue() &&
+        object.metadata.?annotations[?'quorate.dev/resync'] != oldObject.metadata.?annotations[?'quorate.dev/resync']
+  validations:
+    - expression: variables.givesUp || variables.new.active == variables.old.active || variables.new.active == variables.source
+      messageExpression: >-
+        object.metadata.name + ': this requests a switchover, ' + variables.source + ' -> ' + variables.new.active +
+        '. Clients must then write to ' + variables.new.active
+    - expression: "!variables.givesUp"
+      messageExpression: >-
+        object.metadata.name + ': this requests a failover. ' + variables.new.active + ' goes on without ' +
+        variables.new.givesUp.site + ', and without the writes that only that site has'
+    - expression: "!variables.scans && !variables.resyncs"
+      messageExpression: "object.metadata.name + ': both sites are scanned, and the differences are written to the target'"
+---
+# Source: quorate/templates/mirror-warnings.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: mirror-sites.quorate.dev
+spec:
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: quorate.dev/v1alpha1
+    kind: EtcdMirror
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [quorate.dev]
+        apiVersions: [v1alpha1]
+        operations: [DELETE]
+        resources: [etcdclusters]
+  variables:
+    - name: sites
+      expression: >-
+        params.spec.sites.filter(site, has(site.clusterRef) && site.clusterRef.name == oldObject.metadata.name &&
+        dyn(site.clusterRef).?namespace.orValue(request.namespace) == request.namespace).map(site, site.name)
+  validations:
+    - expression: size(variables.sites) == 0 || has(params.metadata.deletionTimestamp)
+      messageExpression: >-
+        oldObject.metadata.name + ': it is the ' +
+        (params.?status.?source.orValue(params.spec.active) in variables.sites ? 'active site' : 'target') +
+        ' of the EtcdMirror ' + params.metadata.name + ', which copies nothing without it'
+---
 # Source: quorate/templates/old-etcd.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -8233,24 +8371,27 @@ spec:
     - name: has-patterns
       expression: has(object.spec.ignore)
   variables:
-    - name: globs
-      expression: >-
-        object.spec.ignore.filter(p, p.startsWith('*') || p.contains('/*') ||
-        p.matches(r'^(\\.|\[[^\]]*\]|[^\\\[])*[a-zA-Z0-9_:-]\*'))
-    - name: prefixes
-      expression: object.spec.ignore.filter(p, p.endsWith('/'))
+    - name: lists
+      expression: object.spec.ignore.filter(p, p.matches(', ?/'))
+    - name: spaced
+      expression: object.spec.ignore.filter(p, p.matches(r'^\s|\s$'))
+    - name: anchored
+      expression: object.spec.ignore.filter(p, p.startsWith('^') && p.matches('[a-zA-Z0-9]$'))
     - name: bytewise
       expression: >-
         object.spec.ignore.filter(p, !p.matches(r'\(\?[a-z-]*u') &&
         p.matches(r'^(\\.|\[[^\]]*\]|[^\\\[])*(\\w|\[[^\]]*(\\w|[^[:ascii:]])|\.($|[^*+]))'))
   validations:
-    - expression: size(variables.globs) == 0
+    - expression: size(variables.lists) == 0
       messageExpression: >-
-        'spec.ignore has regular expressions, but this looks like a glob: ' + variables.globs.join(', ') +
-        r'. Write .* for any text, as in /locks/.* or .*\.lock'
-    - expression: size(variables.prefixes) == 0
+        'A pattern in spec.ignore looks like a list, but a comma matches only a comma: ' + variables.lists.join(', ') +
+        '. Write one pattern for each part'
+    - expression: size(variables.spaced) == 0
+      message: A pattern in spec.ignore has white space at an end, which a key must have too. Remove it
+    - expression: size(variables.anchored) == 0
       messageExpression: >-
-        'A pattern in spec.ignore must match a whole key: ' + variables.prefixes.join(', ') + '. Append .* for the keys below it'
+        'A pattern in spec.ignore must match a whole key, also with ^: ' + variables.anchored.join(', ') +
+        '. Append .* for the keys that begin so'
     - expression: size(variables.bytewise) == 0
       messageExpression: >-
         r'Patterns in spec.ignore match bytes, so \w, a class and a single dot match no character such as ü: ' +
@@ -8313,6 +8454,28 @@ metadata:
   name: edits.quorate.dev
 spec:
   policyName: edits.quorate.dev
+  validationActions: [Warn]
+
+---
+# Source: quorate/templates/mirror-warnings.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: mirror-edits.quorate.dev
+spec:
+  policyName: mirror-edits.quorate.dev
+  validationActions: [Warn]
+---
+# Source: quorate/templates/mirror-warnings.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: mirror-sites.quorate.dev
+spec:
+  policyName: mirror-sites.quorate.dev
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
   validationActions: [Warn]
 
 ---

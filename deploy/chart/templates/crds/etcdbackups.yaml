@@ -57,7 +57,7 @@ spec:
       openAPIV3Schema:
         description: A backup of an etcd cluster, made once. Deleting the object keeps the file.
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:

@@ -59,7 +59,7 @@ spec:
           Regular backups of an etcd cluster. The first one is made at once. Deleting the
           object keeps the files.
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:

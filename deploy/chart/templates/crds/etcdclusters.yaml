@@ -86,7 +86,7 @@ spec:
       openAPIV3Schema:
         description: "An etcd cluster: its members, their volumes, certificates and Services. An empty spec gives three members with TLS, volumes of 8Gi and a PodDisruptionBudget."
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -3559,7 +3559,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               auth:
-                description: "Whether etcd's access control was Enabled or Disabled when last checked, or Unfinished: on, but the client certificate has no user yet. Absent if spec.auth was never used."
+                description: "Whether etcd's access control was Enabled or Disabled when last checked, or Unfinished: on, but the client certificate has no user yet; or Fence: on only while a mirror's fence needs it. Absent if neither has used it."
                 nullable: true
                 type: string
               authority:
@@ -3767,8 +3767,8 @@ spec:
               fencedBy:
                 description: >-
                   IDs of the mirrors whose fences keep applications from writing, as last
-                  checked. A mirror's target has one after a switchover; kubectl quorate mirror unfence
-                  lifts one whose mirror is gone.
+                  checked. A mirror's target usually has one; kubectl quorate mirror unfence lifts one
+                  whose mirror is gone.
                 items:
                   type: string
                 type: array

@@ -59,7 +59,7 @@ spec:
           Replaces one member of an etcd cluster by a new one, once. The operator creates
           such objects for its own repairs, too.
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:

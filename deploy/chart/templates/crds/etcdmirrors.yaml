@@ -94,7 +94,7 @@ spec:
       openAPIV3Schema:
         description: "An exact copy of an etcd's keyspace in another etcd. Of the two sites one is active: clients write there, and the other site follows. An edit of spec.active switches the sites."
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -280,13 +280,26 @@ spec:
                     nullable: true
                     type: string
                 type: object
+              clientsRestart:
+                description: "Your confirmation that all clients restart after one switchover, where the revision cannot rise. Otherwise a client that resumes a watch would silently miss changes. Default: none."
+                nullable: true
+                properties:
+                  term:
+                    description: "The term that the switchover ends: status.term. In any other term this has no effect, so it may stay in Git."
+                    format: int64
+                    maximum: 1000000000.0
+                    minimum: 1.0
+                    type: integer
+                required:
+                - term
+                type: object
               fence:
-                description: "How writers of the old site are kept out while the sites are switched. Without it a switch is refused, unless you confirm for this one switch that the writers are stopped: kubectl quorate mirror switch --to SITE --writers-stopped."
+                description: "How writers are kept out of the site that follows, and out of the old site during a switch. Default: by roles, wherever the agent can be root. Elsewhere you confirm for each switch that the writers are stopped: kubectl quorate mirror switch --to SITE --writers-stopped."
                 nullable: true
                 properties:
                   mode:
                     default: Roles
-                    description: "Roles (at the old site the writers' roles lose their permissions to write mirrored keys before the last changes are copied, and get them back when the site is active again; a switch is refused if auth is off or another role may still write) or Manual (you promise to stop the writers before every change of active). To promise it for one switch only, leave fence out and use kubectl quorate mirror switch --to SITE --writers-stopped. Default: Roles."
+                    description: "Roles (while a site follows, the writers' roles cannot write its mirrored keys; a switch fences the old site before the last changes are copied, and is refused if another role may still write) or Manual (no site is fenced, and you promise to stop the writers before every change of active). Default: Roles."
                     enum:
                     - Roles
                     - Manual
@@ -301,7 +314,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   root:
-                    description: "Credentials of etcd's user root, in mode Roles: at most one entry for each site. At a site with clusterRef the agent always connects as root in this mode, because the user of the applications, which it uses otherwise, may be kept out. Default: an external site's own Secrets, and the Secret NAME-operator of an EtcdCluster in this namespace whose certificates the operator issues. Any other site needs an entry."
+                    description: "Credentials of etcd's user root, in mode Roles: at most one entry for each site. At a site with clusterRef the agent connects as root wherever it can, because the user of the applications, which it uses otherwise, may be kept out. Default: an external site's own Secrets, and the Secret NAME-operator of an EtcdCluster in this namespace whose certificates the operator issues. Any other site needs an entry."
                     items:
                       description: Credentials of etcd's user root at a site.
                       properties:
@@ -369,6 +382,9 @@ spec:
                     minimum: 1.0
                     nullable: true
                     type: integer
+                  clientsRestart:
+                    description: "Whether all clients restart after the failover. Required where the revision cannot rise. Default: false."
+                    type: boolean
                   site:
                     description: Name of the lost site.
                     maxLength: 63
@@ -399,7 +415,7 @@ spec:
                 - messageExpression: "'id cannot change (' + oldSelf + ' -> ' + self + '): the checkpoint in etcd is stored under it. Keep ' + oldSelf + ', or create a new EtcdMirror.'"
                   rule: self == oldSelf
               ignore:
-                description: "Regular expressions for keys that are neither copied nor deleted. Each must match the whole key. Default: none. An edit takes effect like an edit of mappings."
+                description: "Regular expressions for keys that are neither copied nor deleted. Each must match the whole key, such as /cache/.* for all keys below /cache/. A new one in the form of a glob or a bare prefix is refused. Default: none. An edit takes effect like an edit of mappings."
                 items:
                   maxLength: 4096
                   type: string
@@ -409,6 +425,15 @@ spec:
                 x-kubernetes-validations:
                 - message: "ignore: a pattern must have from 1 to 1024 characters, because every key is matched with it. Use several short patterns."
                   rule: self.all(pattern, pattern.size() > 0 && pattern.size() <= 1024)
+                - message: "ignore: a new pattern looks like a glob or a bare prefix, such as /cache/* or /cache/, so the keys would be copied. Use a regular expression that matches the whole key, such as /cache/.* for the keys below /cache/."
+                  optionalOldSelf: true
+                  rule: >-
+                    oldSelf.hasValue() || self.all(pattern,
+                    !pattern.matches(r'(?s)^\*|/\*|/$|^(\\.|\[(\\.|[^\]\\])*\]|[^\\\[])*[a-zA-Z0-9_:-]\*'))
+                - message: "ignore: a new pattern looks like a glob or a bare prefix, such as /cache/* or /cache/, so the keys would be copied. Use a regular expression that matches the whole key, such as /cache/.* for the keys below /cache/."
+                  rule: >-
+                    self.all(pattern, pattern in oldSelf ||
+                    !pattern.matches(r'(?s)^\*|/\*|/$|^(\\.|\[(\\.|[^\]\\])*\]|[^\\\[])*[a-zA-Z0-9_:-]\*'))
               ignoreSite:
                 description: "Name of the site at which the patterns of ignore are matched with the names of keys, whichever site is active. Default: the site that is active when the mirror starts for the first time."
                 maxLength: 63
@@ -447,7 +472,7 @@ spec:
                 type: object
               leases:
                 default: Strip
-                description: "What happens to keys with a lease: Strip (they are copied without the lease and do not expire in the target; when the target becomes active, their owners have a minute to write them again), Skip (they are not copied) or Recreate (they are copied with leases of the same IDs, which the agent keeps alive as long as those of the active site; when the target becomes active, their owners must keep them alive there). After an edit both sides are compared. Default: Strip."
+                description: "What happens to keys with a lease: Strip (they are copied without the lease and do not expire in the target; when the target becomes active, they expire no earlier than at the old site), Skip (they are not copied) or Recreate (they are copied with leases of the same IDs, which the agent keeps alive as long as those of the active site; when the target becomes active, their owners must keep them alive there). After an edit both sides are compared. Default: Strip."
                 enum:
                 - Strip
                 - Skip
@@ -495,16 +520,31 @@ spec:
                 maxItems: 32
                 type: array
                 x-kubernetes-list-type: atomic
+              prefixes:
+                description: "Key prefixes to mirror, such as /app/, which have the same name at both sites. It cannot be used with mappings. Default: the whole keyspace. An edit takes effect like an edit of mappings."
+                items:
+                  maxLength: 512
+                  type: string
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - message: "prefixes overlap: one begins with another one, so a key would be mirrored twice. Keep only the shorter one."
+                  rule: self.all(one, self.exists_one(other, one.startsWith(other)))
+                - message: >-
+                    prefixes may not begin with /__quorate/mirror/, where mirrors keep their
+                    checkpoints. Use another prefix.
+                  rule: self.all(prefix, !prefix.startsWith('/__quorate/mirror/'))
               prune:
                 default: false
                 description: "Whether scans may delete mirrored keys that only the target has. If false, they need the approval of status.plan. Default: false."
                 type: boolean
               revisions:
-                default: Independent
-                description: "Independent (each site counts its own revisions, so a client that resumes a watch at the other site silently misses changes) or Rising (a site becomes active only above the other one's revision, with all of its history compacted, so such a client is told to list again). Rising cannot be used with mappings. Default: Independent."
+                description: "Rising (a site becomes active only above the other one's revision, with the history of all its keys compacted, so a client that resumes a watch there is told to list again) or Independent (each site counts its own revisions, and each switch needs clientsRestart). Default: Rising for the whole keyspace, else Independent."
                 enum:
                 - Independent
                 - Rising
+                nullable: true
                 type: string
               sites:
                 description: >-
@@ -550,7 +590,7 @@ spec:
                           - name
                           type: object
                         clientSecret:
-                          description: "Name of the Secret with which applications reach this site. It is only published, in the ConfigMap of the active site. Default: tlsSecretRef; but none with a fence of roles, which the agent's own user passes."
+                          description: "Name of the Secret with which applications reach this site. While the site is active, its certificate is in the Secret NAME-active. Default: tlsSecretRef with fence.mode Manual; else none, because the agent's own user passes a fence."
                           maxLength: 253
                           minLength: 1
                           nullable: true
@@ -684,6 +724,10 @@ spec:
               rule: "!has(self.mappings) || self.sites.size() != 2 || self.mappings.all(mapping, mapping.prefixes.size() == 2 && self.sites.all(site, site.name in mapping.prefixes))"
             - message: "mappings overlap: at one of the sites a prefix begins with another one, so a key would be mirrored twice. Use prefixes of which none begins with another."
               rule: "!has(self.mappings) || self.mappings.exists(mapping, self.sites.exists(site, !(site.name in mapping.prefixes))) || self.sites.all(site, self.mappings.all(one, self.mappings.exists_one(other, one.prefixes[site.name].startsWith(other.prefixes[site.name]))))"
+            - message: >-
+                prefixes and mappings both select the keys. Use only mappings, with the same
+                prefix for both sites where the names stay.
+              rule: "!has(self.prefixes) || self.prefixes.size() == 0 || !has(self.mappings) || self.mappings.size() == 0"
             - message: "fence.root must have one entry for each site that is external and has no Secret: roles are changed as root at both sites. Use an entry with authSecretRef."
               rule: "!has(self.fence) || self.fence.mode != 'Roles' || self.sites.size() != 2 || self.sites.all(site, !has(site.external) || has(site.external.tlsSecretRef) || has(site.external.authSecretRef) || (has(self.fence.root) && self.fence.root.exists(root, root.site == site.name)))"
             - messageExpression: "'fence.root has a site that is no name in sites. Use ' + self.sites[0].name + ' or ' + self.sites[1].name + '.'"
@@ -698,10 +742,6 @@ spec:
                 givesUp.site must name the lost site, and active the other one. Use both as
                 status.failover says; or remove givesUp to switch back to a site that has returned.
               rule: "!has(self.givesUp) || (self.givesUp.site != self.active && self.sites.exists(site, site.name == self.givesUp.site))"
-            - message: >-
-                revisions Rising compacts the history of all keys, also of other applications
-                outside the mappings. Use Independent, or remove mappings.
-              rule: "!has(self.revisions) || self.revisions != 'Rising' || !has(self.mappings) || self.mappings.size() == 0"
           status:
             default:
               observedGeneration: -1
@@ -778,6 +818,17 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              confirmations:
+                description: "What you must confirm for a switchover: WritersStopped if no fence is possible, ClientsRestart if the revision cannot rise."
+                items:
+                  description: What you must confirm for a switchover.
+                  enum:
+                  - WritersStopped
+                  - ClientsRestart
+                  type: string
+                maxItems: 2
+                type: array
+                x-kubernetes-list-type: atomic
               failover:
                 description: >-
                   What to write into spec.givesUp if its site is lost for good. Present while
@@ -792,6 +843,9 @@ spec:
                     minimum: 1.0
                     nullable: true
                     type: integer
+                  clientsRestart:
+                    description: "Whether all clients restart after the failover. Required where the revision cannot rise. Default: false."
+                    type: boolean
                   site:
                     description: Name of the lost site.
                     maxLength: 63
@@ -975,7 +1029,9 @@ spec:
                     type: boolean
                 type: object
               revisionGap:
-                description: "By how much the revision would go back in a switch. With revisions: Rising, how many revisions the agent has yet to add. While a site does not answer, it is the last value."
+                description: >-
+                  By how much the revision would go back in a switch. Where revisions rise, how
+                  many the agent has yet to add. While a site does not answer, it is the last value.
                 format: int64
                 nullable: true
                 type: integer
@@ -988,6 +1044,9 @@ spec:
                       description: etcd's cluster ID in hexadecimal digits.
                       nullable: true
                       type: string
+                    fenced:
+                      description: Whether a fence keeps writers out of the site.
+                      type: boolean
                     message:
                       description: What is wrong with the site.
                       nullable: true

@@ -55,7 +55,7 @@ spec:
           Replaces the data of an etcd cluster with a backup or with the data of a
           surviving member, once. All members stop for it; a backup is checked first.
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:

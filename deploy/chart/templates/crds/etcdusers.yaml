@@ -55,7 +55,7 @@ spec:
           A user and a role NAMESPACE/NAME in an etcd cluster, and the Secret NAME-etcd
           with which an application connects as that user.
         externalDocs:
-          description: Quorate 0.4
+          description: Quorate 0.5
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
