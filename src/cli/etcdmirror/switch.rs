@@ -373,7 +373,11 @@ mod tests {
 
     #[test]
     fn a_switch_without_a_fence_needs_a_person_who_stopped_the_writers() {
-        let bare = mirror(&json!({}), json!({}));
+        assert_eq!(
+            site_to_activate(&mirror(&json!({}), json!({})), &switch("dc")),
+            Ok(Some("north".to_owned()))
+        );
+        let bare = mirror(&json!({}), json!({"confirmations": ["WritersStopped"]}));
         let fenced = mirror(&json!({"fence": {"mode": "Manual"}}), json!({}));
         assert!(site_to_activate(&bare, &switch("dc")).unwrap_err().contains("--writers-stopped"));
         assert_eq!(site_to_activate(&bare, &switch("dc --writers-stopped")), Ok(Some("north".to_owned())));
@@ -401,7 +405,7 @@ mod tests {
             object
         };
         let flag = switch("dc --writers-stopped");
-        let done = json!({"source": "south", "term": 2});
+        let done = json!({"source": "south", "term": 2, "confirmations": ["WritersStopped"]});
         let bare = at("south", Value::Null, done.clone());
         let annotation_value =
             |what: Value| what["metadata"]["annotations"][WRITERS_STOPPED].as_str().unwrap().to_owned();

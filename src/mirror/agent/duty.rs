@@ -125,8 +125,8 @@ pub struct Situation<'a> {
     pub sights: [&'a Sight; 2],
     /// The site that was last known to be active.
     pub remembered: Option<&'a ActiveSite>,
-    /// Whether a site that takes over can be raised above the other one, as far as the agent knows.
-    pub revision_rises: bool,
+    /// For each site: whether it can be raised above the other one if it takes over, as far as the agent knows.
+    pub revision_rises: [bool; 2],
 }
 
 /// What becomes of the file's `givesUp`.
@@ -257,7 +257,8 @@ impl<'a> Situation<'a> {
     /// Whether clients would come to the remaining site with revisions of the other one.
     fn must_clients_restart(&self, remaining: &str) -> bool {
         let is_active = |site| self.sight(site).records().is_some_and(Records::is_active);
-        !self.revision_rises && (!is_active(remaining) || is_active(self.other(remaining)))
+        !self.config.of_site(remaining, self.revision_rises)
+            && (!is_active(remaining) || is_active(self.other(remaining)))
     }
 
     /// The `givesUp` to offer in the status: only if writers have no usable site without it, or if each site went on without the

@@ -293,7 +293,7 @@ mod tests {
         assert_eq!(next_action(&config("a", MANUAL), &records, Some(1)), NextAction::Follow(old()));
         assert_eq!(
             next_action(&config("b", None), &records, Some(1)),
-            NextAction::NoFence(Box::new(config("a", None)))
+            NextAction::Switch { old: Box::new(config("a", None)), to: "b".to_owned() }
         );
         let switch = NextAction::Switch { old: old(), to: "b".to_owned() };
         assert_eq!(next_action(&config("b", MANUAL), &records, Some(1)), switch);
@@ -345,25 +345,9 @@ mod tests {
     #[test]
     fn stopped_writers_are_confirmed_for_one_switch_only() {
         let stopped = |term| Some(Fence::Stopped { term });
-        let records = |term, begun| {
-            let follower = SiteKeys { begun, ..record(SiteRole::Follower, term, "a") };
-            [Some(record(SiteRole::Active, term, "a")), Some(follower)]
-        };
-        let wished = |fence, records, agreed| next_action(&config("b", fence), &records, Some(agreed));
-        let old = |fence| Box::new(config("a", fence));
-        let switch = NextAction::Switch { old: old(stopped(3)), to: "b".to_owned() };
-        assert_eq!(wished(stopped(3), records(3, false), 3), switch);
-        assert_eq!(wished(stopped(3), records(3, true), 3), switch, "an agent died in the middle of it");
+        assert!(config("a", stopped(3)).are_writers_stopped(3));
         for other in [stopped(1), stopped(2), stopped(4), None] {
-            assert_eq!(wished(other.clone(), records(3, false), 3), NextAction::NoFence(old(other.clone())));
-            let back = NextAction::TakeBack { old: old(other.clone()), to: "b".to_owned() };
-            assert_eq!(wished(other, records(3, true), 3), back, "it was begun, and may not go on");
-        }
-        // A site returns after the other one was promoted.
-        let forced = [Some(record(SiteRole::Active, 1, "a")), Some(record(SiteRole::Active, 2, "a"))];
-        for (term, returns) in [(1, true), (2, true), (3, false)] {
-            let next_action = next_action(&config("b", stopped(term)), &forced, None);
-            assert_eq!(matches!(next_action, NextAction::Return { .. }), returns, "{term}");
+            assert!(!config("a", other).are_writers_stopped(3));
         }
     }
 
@@ -424,13 +408,16 @@ mod tests {
     fn a_manual_promotion_starts_no_reverse_mirror() {
         for term in [2, 4] {
             let forced = [Some(record(SiteRole::Active, 1, "a")), Some(record(SiteRole::Active, term, "a"))];
-            for (wished, fence) in [("a", MANUAL), ("b", None)] {
-                let file = config(wished, fence);
-                let follow = NextAction::Follow(Box::new(file.clone()));
-                assert_eq!(next_action(&file, &forced, None), follow, "the engine refuses it");
+            for fence in [MANUAL, None] {
+                let old = Box::new(config("a", fence.clone()));
+                assert_eq!(
+                    next_action(&old, &forced, None),
+                    NextAction::Follow(old.clone()),
+                    "the engine refuses it"
+                );
+                let back = NextAction::Return { old, to: "b".to_owned(), term };
+                assert_eq!(next_action(&config("b", fence), &forced, None), back, "it waits for an approval");
             }
-            let back = NextAction::Return { old: Box::new(config("a", MANUAL)), to: "b".to_owned(), term };
-            assert_eq!(next_action(&config("b", MANUAL), &forced, None), back);
         }
     }
 

@@ -59,6 +59,25 @@ impl Alarm {
 impl Agent {
     /// Checks whether a switch would be refused, whenever both sites answer.
     pub(super) async fn check_readiness(&self, config: &AgentConfig) -> ! {
+        let [first, second] =
+            config.sites.each_ref().map(|site| self.learn_compaction_permission(config, &site.name));
+        tokio::join!(Box::pin(self.keep_readiness_current(config)), first, second).0
+    }
+
+    /// Asks once whether the agent may compact a site. A failover must know that, also if the agent starts during the outage.
+    async fn learn_compaction_permission(&self, config: &AgentConfig, name: &str) {
+        let Some(id) = mirror_id(config).ok().filter(|_| config.raises_revisions()) else { return };
+        let logins = self.logins(config, &id, name);
+        loop {
+            if let Ok(may_compact) = may_compact(logins.strongest()).await {
+                self.state().known.may_compact.insert(name.to_owned(), may_compact);
+                return;
+            }
+            tokio::time::sleep(NOT_READY_CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn keep_readiness_current(&self, config: &AgentConfig) -> ! {
         let mut last_check: Option<(u64, Instant)> = None;
         loop {
             tokio::time::sleep(GAP_CHECK_INTERVAL).await;
@@ -185,7 +204,7 @@ impl Agent {
                     continue;
                 };
                 checked_at = Some(Instant::now());
-                self.state().known.is_compaction_denied = !may_compact;
+                self.state().known.may_compact.insert(follower.to_owned(), may_compact);
                 limit = if may_compact { head + spare_revisions(&health, PADDED_PERCENT) } else { 0 };
             }
             let is_reachable = goal - head <= LARGEST_GAP;

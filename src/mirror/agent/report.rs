@@ -76,8 +76,8 @@ pub struct AgentFacts {
     pub ignored: BTreeMap<String, u64>,
     /// Why the newest content of the file cannot be read.
     pub file_error: Option<String>,
-    /// Whether the agent may not compact the follower.
-    pub is_compaction_denied: bool,
+    /// By the name of a site: whether the agent may compact it.
+    pub may_compact: BTreeMap<String, bool>,
 }
 
 impl AgentFacts {
@@ -93,7 +93,10 @@ impl AgentFacts {
 
     pub(super) fn situation<'a>(&'a self, config: &'a AgentConfig) -> Situation<'a> {
         let sights = self.readings.each_ref().map(|reading| &reading.sight);
-        let revision_rises = config.raises_revisions() && !self.is_compaction_denied;
+        let revision_rises = config
+            .sites
+            .each_ref()
+            .map(|site| config.raises_revisions() && self.may_compact.get(&site.name) != Some(&false));
         Situation { config, sights, remembered: self.published.as_ref(), revision_rises }
     }
 

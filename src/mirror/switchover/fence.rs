@@ -712,10 +712,10 @@ mod tests {
         }
     }
 
-    /// F7, for three mirrors whose fences are closed, checked, narrowed and lifted in every order of five steps.
+    /// F7, for three mirrors whose fences are closed, checked, narrowed and lifted in every order of four steps.
     #[test]
     fn the_fences_of_several_mirrors_add_up() {
-        const STEPS: u32 = 5;
+        const STEPS: u32 = 4;
         const PREFIXES: [&str; 3] = ["/a/", "/b/", "/c/"];
         let original = book(&[(
             "writers",

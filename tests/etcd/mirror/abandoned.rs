@@ -45,15 +45,16 @@ async fn released_copies_expire_and_a_recreated_mirror_brings_them_back() {
     let mirror = Mirror::start(&pair.source, &pair.target, &[]);
     level(&pair.source, &pair.target).await;
     let (code, printed) = quorate(&pair.target, &["mirror", "release"]).await;
-    assert!(code == Some(0) && printed.contains("write them again: 2\n"), "{printed}");
+    assert!(code == Some(0) && printed.contains("in a minute at the earliest: 2\n"), "{printed}");
     assert!(matches!(checkpoint(&pair.target).await.unwrap().position, Position::Resync(_)));
     pair.source.etcd.put("/later", "1").await;
     assert_eq!(mirror.ended().await.code, Some(13));
 
     let mut target = pair.target.client().await;
     for copy in held(&pair.target, "/locks/").await.values() {
-        assert_eq!(target.lease_time_to_live(copy.lease, None).await.unwrap().granted_ttl(), 60);
-        // Instead of waiting for a minute.
+        let ttl = target.lease_time_to_live(copy.lease, None).await.unwrap().granted_ttl();
+        assert!((3600..=4500).contains(&ttl), "{ttl}");
+        // Instead of waiting for an hour.
         target.lease_revoke(copy.lease).await.unwrap();
     }
     assert_eq!(held(&pair.target, "").await.len(), 1);

@@ -21,6 +21,9 @@ const WEEK: i64 = 604_800;
 /// A pair whose agent is root, and whose file has no fence. Its writers' role is that of an EtcdCluster's client Secret.
 async fn as_root() -> (Pair, File) {
     let (pair, mut file) = guarded().await;
+    for side in [&pair.source, &pair.target] {
+        side.client().await.user_delete("mirror").await.unwrap();
+    }
     file.change(|config| {
         let Some(Fence::Roles { root, .. }) = config.fence.take() else { panic!("a fence of roles") };
         for site in &mut config.sites {

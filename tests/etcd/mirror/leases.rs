@@ -271,7 +271,7 @@ async fn all_leased_keys_expire_after_a_promotion_however_many_there_are() {
     let mut promote = Command::new(env!("CARGO_BIN_EXE_quorate"));
     promote.args(["mirror", "promote", "--clients-restart", "--target", &pair.target.endpoints()]);
     let said = String::from_utf8(promote.output().unwrap().stdout).unwrap();
-    assert!(said.contains("44300 keys that had a lease in the source expire in 60 s"), "{said}");
+    assert!(said.contains("44300 keys that had a lease in the source expire after their TTL"), "{said}");
     let kept = held(&pair.target, "").await;
     assert_eq!(kept.len(), KEYS + 300);
     assert!(kept.values().all(|held| held.lease != 0 && !holding_leases.has(held.lease)));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{Client, GetOptions, LeaseGrantOptions, PutOptions, SortOrder, SortTarget};
 use futures::StreamExt as _;
-use quorate_mirror::agent::config::{Fence, LeasePolicy};
+use quorate_mirror::agent::config::{ClientsRestart, Fence, LeasePolicy};
 use quorate_mirror::agent::status::{AgentStatus, Readiness};
 use quorate_real_etcd::programs::{Running, until, until_within};
 use quorate_real_etcd::{Pair, Settings, Side};
@@ -278,6 +278,10 @@ async fn the_readiness_names_a_missing_writer_and_a_full_site_and_its_advice_wor
     let mut root = pair.source.client().await;
     until("the database is full", async || root.put("/big", vec![0; 1 << 20], None).await.is_err()).await;
     has_obstacle(&agent, &mut file, "the alarm NOSPACE").await;
-    file.change(|config| (config.active, config.fence) = ("b".to_owned(), Some(Fence::Manual)));
+    file.change(|config| {
+        (config.active, config.fence) = ("b".to_owned(), Some(Fence::Manual));
+        // Without root the agent cannot compact.
+        config.clients_restart = Some(ClientsRestart { term: 1 });
+    });
     until_it_says(&agent, "that b is active", |said| said.active.as_deref() == Some("b")).await;
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_mirror::agent::config::{Fence, GivesUp, Revisions};
+use quorate_mirror::agent::config::{Fence, GivesUp};
 use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason};
 use quorate_mirror::switchover::steps::{Attempt, Compared};
 use quorate_mirror::verify::verify_sites;
@@ -24,13 +24,13 @@ async fn keys(side: &Side) -> BTreeSet<Vec<u8>> {
 }
 
 /// A pair that has switched to `b` and back. Each period has a key of its own, which is deleted in the next one.
-async fn after_a_drill(revisions: Option<Revisions>) -> Sites {
+async fn after_a_drill() -> Sites {
     let (pair, file) = guarded().await;
     pair.source.etcd.put("/k/period 0", "1").await;
     pair.target.etcd.put("/k/period 0", "1").await;
     pair.source.etcd.snapshot(BACKUPS[0]);
     pair.target.etcd.snapshot(BACKUPS[0]);
-    let mut sites = Sites::of(pair, file, revisions);
+    let mut sites = Sites::of(pair, file, None);
     // The first sync adds keys to a target that has one already.
     let plan = until_it_says(sites.agent(1), "its plan", |said| said.plan.is_some()).await.plan.unwrap();
     sites.files[1].change(|config| config.requests.resync = Some(plan.hash));
@@ -84,8 +84,8 @@ async fn follow_advice(sites: &mut Sites) -> u64 {
     deletes
 }
 
-async fn restore_and_follow_advice(restored: usize, backup: &str, revisions: Option<Revisions>) {
-    let mut sites = after_a_drill(revisions).await;
+async fn restore_and_follow_advice(restored: usize, backup: &str) {
+    let mut sites = after_a_drill().await;
     // So that no agent changes anything before the keys are counted.
     sites.cut(true);
     sites.side_mut(restored).etcd.restore(backup, &[]).await;
@@ -108,37 +108,37 @@ async fn restore_and_follow_advice(restored: usize, backup: &str, revisions: Opt
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_active_site_is_restored_from_before_the_mirror() {
-    restore_and_follow_advice(0, BACKUPS[0], None).await;
+    restore_and_follow_advice(0, BACKUPS[0]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_active_site_is_restored_from_before_a_switch_and_back() {
-    restore_and_follow_advice(0, BACKUPS[1], None).await;
+    restore_and_follow_advice(0, BACKUPS[1]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_active_site_is_restored_from_when_it_followed() {
-    restore_and_follow_advice(0, BACKUPS[2], None).await;
+    restore_and_follow_advice(0, BACKUPS[2]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_follower_is_restored_from_before_the_mirror() {
-    restore_and_follow_advice(1, BACKUPS[0], None).await;
+    restore_and_follow_advice(1, BACKUPS[0]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_follower_is_restored_from_before_a_switch_and_back() {
-    restore_and_follow_advice(1, BACKUPS[1], None).await;
+    restore_and_follow_advice(1, BACKUPS[1]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_follower_is_restored_from_when_it_was_active() {
-    restore_and_follow_advice(1, BACKUPS[2], None).await;
+    restore_and_follow_advice(1, BACKUPS[2]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_plan_for_a_site_without_records_says_how_to_keep_the_other_sites_data() {
-    let mut sites = after_a_drill(Some(Revisions::Independent)).await;
+    let mut sites = after_a_drill().await;
     let kept = keys(sites.side(1)).await;
     sites.side_mut(0).etcd.restore(BACKUPS[0], &[]).await;
     let planned = until_it_says(sites.agent(0), "its plan", |said| said.plan.is_some()).await;

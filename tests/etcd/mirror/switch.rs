@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Error, Permission, PutOptions};
-use quorate_mirror::agent::config::{AgentConfig, Fence, RunState};
+use quorate_mirror::agent::config::{AgentConfig, ClientsRestart, Fence, Revisions, RunState};
 use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason, SwitchResult};
 use quorate_mirror::client::changes::{Wanted, read_changes};
 use quorate_mirror::client::connect::{Access, UserName};
@@ -276,7 +276,7 @@ async fn a_follower_that_is_far_behind_keeps_no_writer_out() {
 async fn keys_that_had_a_lease_expire_also_if_the_switch_did_not_see_to_it() {
     let pair = Pair::of("3.6").await;
     let mut client = pair.source.client().await;
-    let lease = client.lease_grant(600, None).await.unwrap().id();
+    let lease = client.lease_grant(60, None).await.unwrap().id();
     client.put("/k/lock", "held", Some(PutOptions::new().with_lease(lease))).await.unwrap();
     let mut file = File::of(&pair);
     let agent = Mirror::by_file(&file.path());
@@ -292,10 +292,10 @@ async fn keys_that_had_a_lease_expire_also_if_the_switch_did_not_see_to_it() {
         let lease = held(&pair.target, "/k/lock").await[&b"/k/lock".to_vec()].lease;
         pair.target.client().await.lease_time_to_live(lease, None).await.unwrap().ttl()
     };
-    assert!(seconds().await > 750, "it stays for ever");
+    assert!(seconds().await > 60, "it stays for ever");
     file.change(|config| config.active = "b".to_owned());
     let _agent = Mirror::by_file(&file.path());
-    until("it expires", async || (600..=750).contains(&seconds().await)).await;
+    until("it expires", async || seconds().await <= 60).await;
 }
 
 /// At every step before the promotion.
@@ -589,7 +589,12 @@ async fn an_unfinished_switch_is_reported_until_it_is_done() {
     // Root's password is wrong for the fenced side.
     let wrong = file.secret("wrong.password", "wrong");
     let right = with_password_of_root_at_a(&mut file, &wrong);
-    file.change(|config| config.active = "a".to_owned());
+    file.change(|config| {
+        // Rising revisions would need root before the promotion.
+        (config.revisions, config.clients_restart) =
+            (Some(Revisions::Independent), Some(ClientsRestart { term: 2 }));
+        config.active = "a".to_owned();
+    });
     let said = until_it_says(&agent, "that writers are kept out", is(ProblemReason::WritersKeptOut)).await;
     assert_eq!(said.active.as_deref(), Some("a"));
     let message = said.problem.unwrap().message;

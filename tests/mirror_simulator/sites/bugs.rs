@@ -89,7 +89,7 @@ impl Bug {
     }
 
     pub(super) fn change_padding(self, goal: i64) -> i64 {
-        if self == Self::PadsAhead { goal + MARGIN } else { goal }
+        if self == Self::PadsAhead { goal + 2 * MARGIN } else { goal }
     }
 
     /// Changes what a step has read.

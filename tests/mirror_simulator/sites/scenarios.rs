@@ -353,6 +353,7 @@ fn a_late_fence_of_the_follower_does_not_close_it_after_a_failover() {
     check(Bug::FencesPromoted, "F3", async |pair| {
         let lifted = Change { key: own_key("fence"), value: None, lease: 0 };
         pair.get().places[SOUTH].data.etcd.write(vec![lifted]);
+        pair.get().places[SOUTH].data.is_closed = false;
         pair.hold(SOUTH, Request::FenceFollower).await;
         pair.get().lose(NORTH);
         pass(10).await;
