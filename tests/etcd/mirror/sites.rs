@@ -439,7 +439,7 @@ async fn a_refused_failover_is_not_carried_out_in_a_later_outage() {
     sites.agents[1] = Some(Mirror::by_file(&sites.files[1].path()));
     assert_eq!(sites.offered(1).await.attempt, 2);
     let message = sites.has_problem(1, ProblemReason::FailoverRefused).await.problem.unwrap().message;
-    assert!(message.contains("givesUp: {site: a, term: 1, attempt: 2}"), "{message}");
+    assert!(message.contains("givesUp: {site: a, term: 1, attempt: 2, clientsRestart: true}"), "{message}");
     let said = sites.has_problem(0, ProblemReason::TargetUnreachable).await;
     assert_eq!((said.active.as_deref(), said.withdrawn), (Some("a"), false));
     sites.fail_over(1).await;
