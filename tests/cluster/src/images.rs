@@ -116,7 +116,7 @@ pub(crate) fn guests(programs: &Path) -> Result<Vec<PathBuf>> {
             (etcd, "bin/etcd"),
             (programs.join("etcd-3.6/etcdctl"), "bin/etcdctl"),
         ];
-        files.extend(libraries.iter().map(|library| at_its_path(library)));
+        files.extend(libraries.iter().map(Library::as_file));
         let links = ["bin/sh", "bin/sleep", "bin/grep", "bin/rm", "bin/cut"].map(|link| (link, "busybox"));
         image(&Image { name: &format!("local/guest:{minor}"), files, links: &links, ..Image::default() })
     };
@@ -134,18 +134,40 @@ pub(crate) fn quorate_named(name: &str, built: &Built, environment: &[&str]) -> 
         (built.quorate.clone(), "usr/local/bin/quorate"),
         (built.guard.clone(), "usr/local/bin/quorate-guard"),
     ];
-    files.extend(libraries.iter().map(|library| at_its_path(library)));
+    files.extend(libraries.iter().map(Library::as_file));
     image(&Image { name, environment, entrypoint: &["/usr/local/bin/quorate"], files, ..Image::default() })
 }
 
-/// The paths of the loader and the shared libraries that a program needs. For a static one `ldd` fails, or names none.
-fn libraries(program: &Path) -> Vec<String> {
-    let listed = run(&["ldd", &program.to_string_lossy()]).unwrap_or_default();
-    listed.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect()
+/// A shared library, or the loader.
+struct Library {
+    source: PathBuf,
+    /// The path in the image.
+    path: String,
 }
 
-fn at_its_path(file: &str) -> (PathBuf, &str) {
-    (PathBuf::from(file), file.trim_start_matches('/'))
+impl Library {
+    /// Reads a line of `ldd`'s output.
+    ///
+    /// A program names its loader by path.
+    /// A library goes to `/usr/lib`, because an image has no `ld.so.cache` that names this machine's directories.
+    fn from_line(line: &str) -> Option<Self> {
+        let (source, path) = match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [loader, ..] if loader.starts_with('/') => (loader, loader.trim_start_matches('/').to_owned()),
+            [name, "=>", source, ..] if source.starts_with('/') => (source, format!("usr/lib/{name}")),
+            _ => return None,
+        };
+        Some(Self { source: PathBuf::from(source), path })
+    }
+
+    fn as_file(&self) -> (PathBuf, &str) {
+        (self.source.clone(), &self.path)
+    }
+}
+
+/// The loader and the shared libraries that a program needs. For a static program `ldd` fails, or names none.
+fn libraries(program: &Path) -> Vec<Library> {
+    let listed = run(&["ldd", &program.to_string_lossy()]).unwrap_or_default();
+    listed.lines().filter_map(Library::from_line).collect()
 }
 
 /// Writes the image unless it exists; its file name is the hash of its contents. Clusters that start at the same time
