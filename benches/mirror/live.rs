@@ -7,12 +7,16 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, EventType, WatchOptions};
+use quorate_mirror::agent::config::Revisions;
 use quorate_real_etcd::programs::until;
 use quorate_real_etcd::{Pair, Settings};
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
+use crate::antagonist::DISTANCE;
 use crate::contender::{Agent, Contender};
+use crate::fenced_pair::File;
+use crate::waits::Wait;
 use crate::{MINOR, Plan};
 
 const KEYS: &str = "/live/";
@@ -24,6 +28,10 @@ const DISTINCT: u32 = 10_000;
 const TAIL: Duration = Duration::from_secs(3);
 /// Interval at which puts are sent.
 const STEP: Duration = Duration::from_millis(1);
+/// Revisions a second, at which the cost of padding is measured.
+const PADDED_RATE: u32 = 2_000;
+/// Budget for the lag with padding, relative to the lag without.
+const PADDED_LAG_FACTOR: f64 = 1.2;
 
 /// One run.
 pub(crate) struct Lived {
@@ -63,7 +71,57 @@ async fn run(
     pair.source.etcd.empty().await;
     pair.target.etcd.empty().await;
     pair.target.distance(distance);
-    let mut agent = Agent::start(contender, pair, None);
+    let agent = Agent::start(contender, pair, None);
+    under_load(pair, agent, contender, distance, (rate, length)).await
+}
+
+/// Compares the mean lag at 2,000 revisions a second with and without the padding of the follower's revision.
+pub(crate) async fn padding() -> Vec<Wait> {
+    let mut waits = Vec::new();
+    for distance in [Duration::ZERO, DISTANCE] {
+        let mut plain = Vec::new();
+        let mut padded = Vec::new();
+        for _ in 0..5 {
+            plain.push(mean_lag(Revisions::Independent, distance).await);
+            padded.push(mean_lag(Revisions::Rising, distance).await);
+        }
+        let plain = median(plain);
+        let what = format!(
+            "mean lag at 2,000 revisions a second and {distance:?}, with padding ({plain:.2?} without)"
+        );
+        waits.push(Wait::new(&what, median(padded), plain.mul_f64(PADDED_LAG_FACTOR)));
+    }
+    waits
+}
+
+fn median(mut lags: Vec<Duration>) -> Duration {
+    lags.sort();
+    lags[lags.len() / 2]
+}
+
+async fn mean_lag(revisions: Revisions, distance: Duration) -> Duration {
+    let settings = || Settings::of(MINOR).durable();
+    let pair = Pair::start(settings(), settings()).await;
+    // The padding stays a margin below the source, so a new source would cause none.
+    put(&pair.source.client().await, PADDED_RATE, Duration::from_secs(3)).await;
+    pair.target.distance(distance);
+    let mut file = File::of(&pair);
+    file.change(|config| config.revisions = Some(revisions));
+    let agent = Agent::with(&["--config", file.path().to_str().unwrap()]);
+    let load = (PADDED_RATE, Duration::from_secs(8));
+    let lived = under_load(&pair, agent, Contender::Quorate, distance, load).await;
+    let head = pair.target.client().await.get(PROBE, None).await.unwrap().header().unwrap().revision();
+    println!("{revisions:?}, target at revision {head}: {}", lived.line());
+    Duration::from_secs_f64(lived.mean() / 1000.0)
+}
+
+async fn under_load(
+    pair: &Pair,
+    mut agent: Agent,
+    contender: Contender,
+    distance: Duration,
+    (rate, length): (u32, Duration),
+) -> Lived {
     follows(pair, &mut agent).await;
     let seen = tokio::spawn(seen(pair.target.client().await));
     let sent = put(&pair.source.client().await, rate, length).await;

@@ -5,7 +5,7 @@
 //! distance to the target. The copying program runs beside the source, which is the worse place. Both copies end with a
 //! comparison of both sides. The results go to benches/results.md; `small` only tests the bench itself, and writes
 //! nothing. `-- against PROGRAM` prints the same runs for this build and another one of Quorate, in turn. `-- waits` prints
-//! only how long changes and writers wait in disturbances and switchovers.
+//! only how long changes and writers wait in disturbances and switchovers, and `-- padding` only what rising revisions cost.
 
 #![expect(
     clippy::unwrap_used,
@@ -100,6 +100,11 @@ struct Samples {
     waits: Vec<Wait>,
 }
 
+fn check_budgets(waits: &[Wait]) {
+    println!("{}", table::waits(waits));
+    assert!(waits.iter().all(|wait| wait.took < wait.budget), "a wait has missed its budget");
+}
+
 #[tokio::main]
 async fn main() {
     let small = std::env::args().any(|argument| argument == "small");
@@ -111,10 +116,10 @@ async fn main() {
         Plan::whole()
     };
     if std::env::args().any(|argument| argument == "waits") {
-        let waits = waits::measure(&plan).await;
-        println!("{}", table::waits(&waits));
-        assert!(waits.iter().all(|wait| wait.took < wait.budget), "a wait has missed its budget");
-        return;
+        return check_budgets(&waits::measure(&plan).await);
+    }
+    if std::env::args().any(|argument| argument == "padding") {
+        return check_budgets(&live::padding().await);
     }
     let load = results::load();
     let mut samples = Samples::default();

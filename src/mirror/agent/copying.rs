@@ -32,13 +32,14 @@ impl Agent {
         let source = self.site(config, &id, &config.active);
         let target = self.site(config, &id, config.other(&config.active));
         let adds_margin = Cell::new(false);
-        tokio::select! { biased;
-         never = self.compare(source.as_ref(), target.as_ref(), first_wait, interval) => match never {},
-                    never = self.pad_follower(config, &id, &adds_margin) => match never {},
-        never = Box::pin(self.keep_follower_fenced(config, &id)) => match never {},
-                    never = Box::pin(self.record_queues(config)) => match never {},
-                    ended = self.mirror(request) => RunOutcome::Ended(ended),
-                }
+        tokio::select! {
+            biased;
+            never = self.compare(source.as_ref(), target.as_ref(), first_wait, interval) => match never {},
+            never = self.pad_follower(config, &id, &adds_margin) => match never {},
+            never = Box::pin(self.keep_follower_fenced(config, &id)) => match never {},
+            never = Box::pin(self.record_queues(config)) => match never {},
+            ended = self.mirror(request) => RunOutcome::Ended(ended),
+        }
     }
 
     /// The engine's settings, with a scan if a user has requested one.
