@@ -7,6 +7,7 @@ use quorate_api::condition::{READY, is_true};
 use quorate_api::quantity::format_bytes;
 use quorate_api::user::{Access, Permission, SIGNED_TOKENS};
 use quorate_api::{EtcdCluster, EtcdUser};
+use quorate_plan::tls::credentials::Auth;
 use serde_json::json;
 
 use crate::connect::{self, Host};
@@ -203,7 +204,12 @@ fn render_users(cluster: &EtcdCluster, users: &[EtcdUser], locked_out: &[String]
         text += &format!("\n{}\n", style.wrap(SIGNED_TOKENS, 0));
     }
     if !locked_out.is_empty() {
-        text += "\nAuth is off, so nothing is enforced. Turning it on locks out:\n";
+        let auth = cluster.status.as_ref().and_then(|status| Auth::of(status.auth.as_deref()?));
+        text += if auth == Some(Auth::ForFence) {
+            "\nAuth is on only while a mirror's fence lasts. It locks out:\n"
+        } else {
+            "\nAuth is off, so nothing is enforced. Turning it on locks out:\n"
+        };
         for line in locked_out {
             text += &format!("- {}\n", style.wrap(line, 2));
         }

@@ -6,6 +6,7 @@ use quorate_mirror::switchover::permissions::give_back;
 use super::arguments::{Unfence, mirror_id};
 use super::cluster_access::ClusterAccess;
 use super::target::expire_copies;
+use crate::clusters::read_cluster;
 use crate::exit::Exit;
 use crate::fences::list_mirrors_with_id;
 use crate::problem::Problem;
@@ -22,9 +23,11 @@ pub(super) async fn execute(Unfence { cluster, id, connection }: Unfence) -> any
         ))
         .into());
     }
+    // The operator may not have seen the fence's auth yet, and would then take it for a user's.
+    let turns_auth_off = !read_cluster(&host, &cluster).await?.spec.auth.enabled;
     let cluster_access = ClusterAccess::open(&connection, &cluster).await?;
     let root = &cluster_access.root;
-    terminal::print(&if give_back(root, &id, false).await? {
+    terminal::print(&if give_back(root, &id, turns_auth_off).await? {
         format!("the writers of {cluster} have their permissions again\n")
     } else {
         format!("{cluster} has no fence of the mirror {:?}\n", id.as_str())

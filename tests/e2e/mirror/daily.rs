@@ -1,11 +1,11 @@
-//! A mirror in `status`, `health`, `mirror verify --wait` and server-side dry runs.
+//! A mirror in `status`, `health`, `mirror verify --wait` and server-side dry runs, and `mirror unfence` after its deletion.
 
 use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::{change, says, until};
-use crate::support::{Story, quorate};
+use super::{agents, change, clusters, may_write, mirror, says, until};
+use crate::support::{Story, eventually, kubectl, quorate, story};
 
 /// Whether the apiserver accepts the command in a dry run, and its warnings or its refusal.
 fn dry_run(story: &Story, arguments: &[&str]) -> (bool, String) {
@@ -61,4 +61,26 @@ pub(super) async fn appears_in_the_daily_commands(story: &Story) {
     change(story, json!({"ignore": ["locks/.*"]})).await;
     until(story, "follows", says("Healthy")).await;
     assert!(!run(&["health"]).1.contains("EtcdMirror"));
+}
+
+#[tokio::test]
+async fn unfence_turns_off_the_auth_of_a_deleted_mirror() {
+    story("unfence", async |story| {
+        let run = |arguments: &[&str]| quorate(&[arguments, &["-n", &story.namespace]].concat());
+        let auth = || quorate(&["ctl", "second", "-n", &story.namespace, "--root", "--", "auth", "status"]).1;
+        clusters(story).await;
+        mirror(story, json!({})).await;
+        let is_named = async || (story.cluster_named("second").await.status?.auth? == "Fence").then_some(());
+        eventually("the status names the fence's auth", is_named).await;
+        let (_, said, wrong) = run(&["users", "second"]);
+        assert!(said.contains("Auth is on only while"), "{said}{wrong}");
+
+        kubectl(&["delete", "em", "pair", "-n", &story.namespace]);
+        eventually("the agent is gone", async || agents(story).await.is_empty().then_some(())).await;
+        assert!(auth().contains("Status: true") && !may_write(story, "second").await);
+        let (code, said, wrong) = run(&["mirror", "unfence", "second"]);
+        assert_eq!(code, Some(0), "{said}{wrong}");
+        assert!(auth().contains("Status: false") && may_write(story, "second").await);
+    })
+    .await;
 }
