@@ -530,6 +530,10 @@ spec:
                     prefixes may not begin with /__quorate/mirror/, where mirrors keep their
                     checkpoints. Use another prefix.
                   rule: self.all(prefix, !prefix.startsWith('/__quorate/mirror/'))
+                - message: >-
+                    prefixes are not patterns. Write /app/, not /app/* or /app/.*. For keys that
+                    contain a *, use mappings.
+                  rule: self.all(prefix, !prefix.endsWith('*'))
               prune:
                 default: false
                 description: "Whether scans may delete mirrored keys that only the target has. If false, they need the approval of status.plan. Default: false."

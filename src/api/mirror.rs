@@ -177,6 +177,7 @@ pub struct EtcdMirrorSpec {
     #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 32), inner(length(max = 512)))]
     #[x_kube(validation = mirror_rules::prefixes_are_disjoint())]
     #[x_kube(validation = mirror_rules::prefixes_are_not_the_mirrors())]
+    #[x_kube(validation = mirror_rules::prefixes_are_no_patterns())]
     pub prefixes: Vec<String>,
     /// Key prefixes to mirror, with their names at both sites. Default: the whole keyspace. An edit takes effect at
     /// once, by a scan of both sides that writes only differences. Keys that were not mirrored before follow the rules

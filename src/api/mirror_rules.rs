@@ -151,6 +151,11 @@ pub(crate) fn prefixes_are_not_the_mirrors() -> Rule {
     )
 }
 
+pub(crate) fn prefixes_are_no_patterns() -> Rule {
+    Rule::new("self.all(prefix, !prefix.endsWith('*'))")
+        .message("prefixes are not patterns. Write /app/, not /app/* or /app/.*. For keys that contain a *, use mappings.")
+}
+
 pub(crate) fn mappings_are_not_the_mirrors() -> Rule {
     Rule::new("self.all(site, !self[site].startsWith('/__quorate/mirror/'))").message(
         "mappings: prefixes may not begin with /__quorate/mirror/, where mirrors keep their checkpoints. Use \

@@ -158,6 +158,11 @@ impl TryFrom<FileFields> for AgentConfig {
                         where the names stay"
                 .to_owned());
         }
+        if let Some(prefix) = file.prefixes.iter().find(|prefix| prefix.ends_with('*')) {
+            return Err(format!(
+                "prefixes are not patterns; write {prefix:?} without the wildcard. For keys that contain a *, use mappings"
+            ));
+        }
         let at_both_sites =
             |prefix: &String| file.sites.iter().map(|site| (site.0.name.clone(), prefix.clone())).collect();
         let mappings = file.mappings.into_iter().map(|mapping| mapping.0);
@@ -545,6 +550,8 @@ mod tests {
     fn prefixes_exclude_mappings_and_may_not_overlap() {
         let both = parse(&format!("{SITES}prefixes: [/x/]\nmappings: [{{a: /y/, b: /z/}}]")).unwrap_err();
         assert!(both.contains("prefixes and mappings"), "{both}");
+        let pattern = parse(&format!("{SITES}prefixes: ['/x/.*']")).unwrap_err();
+        assert!(pattern.contains("not patterns"), "{pattern}");
         let nested = parse(&format!("{SITES}prefixes: [/x/, /x/y/]")).unwrap();
         assert!(run_request(&nested, false).unwrap_err().message.contains("overlap"));
     }
