@@ -371,7 +371,12 @@ pub(super) fn format_advice(status: &EtcdMirrorStatus) -> String {
     match worst {
         Some(condition) => format!("{}: {}", condition.reason, condition.message),
         None if status.conditions.is_empty() => "The operator has not looked at it yet.".to_owned(),
-        None => "Nothing.".to_owned(),
+        None => status.failover.as_ref().map_or("Nothing.".to_owned(), |failover| {
+            let site = &failover.site;
+            format!(
+                "{site} does not answer. Wait for it, or fail over with `mirror switch --gives-up {site}`."
+            )
+        }),
     }
 }
 
@@ -410,6 +415,14 @@ mod tests {
         "#]]
         .assert_eq(&format_details(&object));
         assert_eq!(exit_code(&object.status.unwrap()), Exit::Done);
+    }
+
+    #[test]
+    fn a_silent_active_site_is_the_advice_before_a_condition_names_it() {
+        let mut status = following();
+        status["failover"] = json!({"site": "south", "term": 1});
+        let advice = format_advice(&mirror(&json!({}), status).status.unwrap());
+        assert!(advice.contains("--gives-up south"), "{advice}");
     }
 
     #[test]

@@ -325,17 +325,18 @@ fn site_to_activate(object: &EtcdMirror, switch: &SwitchArguments) -> Result<Opt
     if fence.is_some_and(|fence| fence.mode == FenceMode::Roles) && switch.writers_stopped {
         return Err("this mirror's spec.fence keeps writers out by their roles; leave out --writers-stopped, or remove spec.fence first".to_owned());
     }
+    let mut missing = Vec::new();
     if fence.is_none() && needs(Confirmation::WritersStopped) && !switch.writers_stopped {
-        return Err(format!(
+        missing.push(format!(
             "no fence keeps writers out of {active} during the switch; set spec.fence, or stop the writers yourself and add --writers-stopped"
         ));
     }
     let is_restart_confirmed = switch.clients_restart
         || object.spec.clients_restart.is_some_and(|confirmed| Some(confirmed.term) == status.term);
     if needs(Confirmation::ClientsRestart) && !is_restart_confirmed {
-        return Err(describe_needed_restart(to));
+        missing.push(describe_needed_restart(to));
     }
-    Ok(Some(to.to_owned()))
+    if missing.is_empty() { Ok(Some(to.to_owned())) } else { Err(missing.join(". Also, ")) }
 }
 
 #[cfg(test)]
@@ -387,6 +388,9 @@ mod tests {
         assert_eq!(site_to_activate(&fenced, &switch("dc --writers-stopped")), Ok(Some("north".to_owned())));
         let roles = mirror(&json!({"fence": {"mode": "Roles", "roles": ["w"]}}), json!({}));
         assert!(site_to_activate(&roles, &switch("dc --writers-stopped")).unwrap_err().contains("roles"));
+        let both = mirror(&json!({}), json!({"confirmations": ["WritersStopped", "ClientsRestart"]}));
+        let refusal = site_to_activate(&both, &switch("dc")).unwrap_err();
+        assert!(refusal.contains("--writers-stopped") && refusal.contains("--clients-restart"), "{refusal}");
     }
 
     /// Adds the field manager, as Kubernetes records it for a change by the command.

@@ -144,7 +144,7 @@ impl Check {
             Self::HeavyReads => format!("Clients list large ranges again and again, or many watch large values. Let them read in pages, or watch instead of listing. {du} shows the large prefixes."),
             Self::UnusedLeases => "A client grants leases and neither uses nor revokes them. `etcdctl lease list` and `etcdctl lease timetolive` show their TTL, which hints at the client.".to_owned(),
             Self::AbandonedCopies => format!(
-                "Unless that mirror is to continue, let them expire in a minute: run {}, with --id for another ID than default.",
+                "Unless that mirror is to continue, let them expire after their TTL: run {}, with --id for another ID than default.",
                 if cluster.is_some() { command("mirror unfence") } else { "`quorate mirror release` with the same --endpoints and credentials".to_owned() }
             ),
             Self::NoMetrics if cluster.is_some() => "Check that the members' port 2381 can be forwarded, as by `kubectl port-forward`.".to_owned(),
