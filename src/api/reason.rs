@@ -279,7 +279,7 @@ reasons! {
     PruneRefused,
     /// A switchover was requested, but nothing stops the writers of the old site.
     FenceMissing,
-    /// A switchover was requested in which the revision cannot rise, and nobody has confirmed that all clients restart.
+    /// A switchover was requested in which the revision cannot rise, and no user has confirmed that all clients restart.
     RestartUnconfirmed,
     /// The writers of the old site cannot be stopped as `spec.fence` says.
     FenceRefused,

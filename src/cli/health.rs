@@ -72,8 +72,10 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         mirrors.iter().filter(|mirror| is_checked(mirror, arguments.name.is_some(), scope, &clusters))
     {
         let Some(condition) = stalled_condition(mirror) else { continue };
-        let (namespace, name) = (mirror.namespace().unwrap_or_default(), mirror.name_any());
-        let (reason, message) = (&condition.reason, &condition.message);
+        let namespace = mirror.namespace().unwrap_or_default();
+        let name = mirror.name_any();
+        let reason = &condition.reason;
+        let message = &condition.message;
         if !arguments.output.is_json() {
             let line = format!("{namespace}/{name}  STALLED  EtcdMirror, {reason}: {message}");
             terminal::print(&(strip_control_characters(&line) + "\n"))?;

@@ -45,7 +45,10 @@ pub async fn read(site: &Access, id: &MirrorId) -> Result<(Option<Lost>, Vec<Sav
         let read = with_deadline(kv.get(span.start.clone(), Some(range_options(&span, keys)))).await;
         let page = page_of(read.map_err(failed)?);
         keys = page.next_size(keys, INTENDED_PAGE_BYTES);
-        rest = page.entries.last().filter(|_| page.more).map(|last| span.from(Some(&next_key(&last.key))));
+        rest = match page.entries.last() {
+            Some(last) if page.more => Some(span.from(Some(&next_key(&last.key)))),
+            _ => None,
+        };
         values.extend(page.entries.into_iter().filter_map(|entry| {
             let (key, revision) = saved::parse(id, &entry.key)?;
             Some(SavedValue { key: key.to_vec(), revision, value: entry.value })

@@ -484,14 +484,15 @@ impl<'a> Session<'a> {
     /// Notes the patterns that the checkpoint lacks. Returns the reason to stop, if one of them is refused.
     fn check_new_patterns(&mut self) -> Option<Stop> {
         self.new_patterns = self.machine.new_patterns();
-        refuse_globs(&self.new_patterns).filter(|_| self.request.refuses_new_globs).map(Stop::Agent)
+        if self.request.refuses_new_globs { refuse_globs(&self.new_patterns).map(Stop::Agent) } else { None }
     }
 
     /// The reason to stop, if source or target has denied a request for too long.
     fn check_denials(&mut self) -> Option<Stop> {
         let denial_limit = self.denial_limit?;
         let report = self.shared_report.read();
-        let (source, target) = (("source", "READ"), ("target", "READWRITE"));
+        let source = ("source", "READ");
+        let target = ("target", "READWRITE");
         let troubles = [
             (source, &report.source_problem),
             (target, &report.target_problem),
@@ -753,8 +754,8 @@ fn log_phase(view: &View) {
 
 /// Logs the plans that wait while the mirror copies, when they appear or change.
 fn log_new_plans(before: Option<&View>, view: &View) {
-    if let Some(plan) =
-        view.disputed.as_ref().filter(|_| before.is_none_or(|before| before.disputed != view.disputed))
+    if let Some(plan) = &view.disputed
+        && before.is_none_or(|before| before.disputed != view.disputed)
     {
         tracing::warn!(
             reason = "TargetDiffers",
@@ -763,8 +764,8 @@ fn log_new_plans(before: Option<&View>, view: &View) {
             describe(plan)
         );
     }
-    if let Some(plan) =
-        view.leftovers.as_ref().filter(|_| before.is_none_or(|before| before.leftovers != view.leftovers))
+    if let Some(plan) = &view.leftovers
+        && before.is_none_or(|before| before.leftovers != view.leftovers)
     {
         tracing::warn!(
             "the target keeps copies of keys that are now ignored. A resync with the hash {} would {}",

@@ -221,9 +221,11 @@ fn describe_consequences(object: &EtcdMirror, to: &str, switch: &SwitchArguments
     let status = object.status.clone().unwrap_or_default();
     let gives_up = switch.gives_up.as_deref();
     let lost = gives_up.map(|site| describe_missing_writes(&status, site));
-    let gap = gives_up
-        .filter(|_| !switch.clients_restart)
-        .and_then(|_| failover_gap_advice(object.metadata.name.as_deref()?, &object.spec, &status));
+    let gap = if gives_up.is_some() && !switch.clients_restart {
+        object.metadata.name.as_deref().and_then(|name| failover_gap_advice(name, &object.spec, &status))
+    } else {
+        None
+    };
     let revisions = switch
         .clients_restart
         .then(|| format!("Restart all clients once {to} is active, and those that cache their data."));

@@ -111,7 +111,8 @@ mod tests {
 
     #[test]
     fn only_a_new_comparison_of_a_copying_mirror_decides_the_exit_code() {
-        let (running, paused) = (json!({}), json!({"state": "Paused"}));
+        let running = json!({});
+        let paused = json!({"state": "Paused"});
         let before = compared(&running, "Streaming", ["old", "old"], 0);
         for (spec, phase, requests, extra, expected) in [
             (&running, "Streaming", ["new", "old"], 0, None),

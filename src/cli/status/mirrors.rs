@@ -49,7 +49,7 @@ pub(super) fn describe_problem(mirror: &EtcdMirror, cluster: &EtcdCluster) -> Op
 
 fn title(mirror: &EtcdMirror, cluster: &EtcdCluster) -> String {
     let other_namespace =
-        mirror.namespace().filter(|_| mirror.metadata.namespace != cluster.metadata.namespace);
+        mirror.namespace().filter(|namespace| Some(namespace) != cluster.metadata.namespace.as_ref());
     let namespace = other_namespace.map_or_default(|namespace| namespace + "/");
     format!("EtcdMirror {namespace}{}", mirror.name_any())
 }

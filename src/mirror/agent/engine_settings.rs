@@ -167,8 +167,11 @@ fn has_certificates(credentials: &CredentialFiles) -> bool {
 
 /// Refuses certificates for an endpoint without a scheme. It would be dialled without TLS, and get passwords in clear text.
 fn check_schemes(site: &Site, credentials: &CredentialFiles) -> Result<(), Problem> {
+    if !has_certificates(credentials) {
+        return Ok(());
+    }
     let unknown = site.endpoints.iter().find(|endpoint| is_encrypted(endpoint).is_none());
-    let Some(endpoint) = unknown.filter(|_| has_certificates(credentials)) else { return Ok(()) };
+    let Some(endpoint) = unknown else { return Ok(()) };
     let message = format!(
         "the site {} has certificates, but its endpoint {endpoint} would not be encrypted; begin it with https://, or remove \
          the certificates",

@@ -101,13 +101,10 @@ impl Agent {
             None => site.restore_permissions(config.fence_switches_auth(follower)).await.map(drop),
         };
         // The file no longer has root's credentials, which the former one had.
-        let former = self
-            .state()
-            .last_with_root
-            .clone()
-            .filter(|_| !matches!(config.fence, Some(Fence::Roles { .. })));
+        let former = self.state().last_with_root.clone();
+        let fences_roles = matches!(config.fence, Some(Fence::Roles { .. }));
         match (adjusted, former) {
-            (Err(FenceError::Refused(_)), Some(former)) => {
+            (Err(FenceError::Refused(_)), Some(former)) if !fences_roles => {
                 let root = self.logins(&former, id, follower);
                 root.strongest().restore_permissions(former.fence_switches_auth(follower)).await?;
             }

@@ -66,7 +66,10 @@ impl Agent {
 
     /// Asks once whether the agent may compact a site. A failover must know that, also if the agent starts during the outage.
     async fn learn_compaction_permission(&self, config: &AgentConfig, name: &str) {
-        let Some(id) = mirror_id(config).ok().filter(|_| config.raises_revisions()) else { return };
+        if !config.raises_revisions() {
+            return;
+        }
+        let Ok(id) = mirror_id(config) else { return };
         let logins = self.logins(config, &id, name);
         loop {
             if let Ok(may_compact) = may_compact(logins.strongest()).await {
@@ -230,12 +233,12 @@ async fn check_alarms(old: &AgentConfig, pair: &BothSides, is_fenced: bool) -> R
             alarm.with_remedy()
         )));
     }
-    match active_alarm.filter(|_| is_fenced) {
-        Some(alarm) => Err(refusal_problem(format!(
+    match active_alarm {
+        Some(alarm) if is_fenced => Err(refusal_problem(format!(
             "the fence cannot be recorded at {from}, because it has {}. To switch without that, stop the writers and set the fence to Manual",
             alarm.with_remedy()
         ))),
-        None => Ok(()),
+        _ => Ok(()),
     }
 }
 

@@ -82,7 +82,8 @@ struct Promoted {
 impl<'a> Switchover<'a> {
     pub(super) fn new(agent: &'a Agent, old: &'a AgentConfig) -> Result<Self, Problem> {
         let pair = agent.both_sites(old)?;
-        let writers = writers(old, &old.active)?.filter(|_| !old.are_writers_stopped(agent.term_of(old)));
+        let writers = writers(old, &old.active)?;
+        let writers = if old.are_writers_stopped(agent.term_of(old)) { None } else { writers };
         let comparison = Comparison {
             agent,
             pair: pair.clone(),
@@ -127,8 +128,8 @@ impl<'a> Switchover<'a> {
         self.agent.step(Step::Verify);
         self.agent.may_switch(self.old, &self.pair).await?;
         let obstacle = self.agent.why_revision_cannot_rise(self.old, &self.pair).await?;
-        if let Some(why) =
-            obstacle.as_ref().filter(|_| !self.old.do_clients_restart(self.agent.term_of(self.old) + 1))
+        if let Some(why) = &obstacle
+            && !self.old.do_clients_restart(self.agent.term_of(self.old) + 1)
         {
             return Err(refusal_problem(why.clone()));
         }
@@ -168,7 +169,8 @@ impl<'a> Switchover<'a> {
 
     /// Raises the follower above the old site. That comes late, because its readers could not move to the old site afterwards.
     async fn add_margin(&self) -> Result<(), Problem> {
-        let (old, new) = (self.pair.old.own(), self.pair.new.own());
+        let old = self.pair.old.own();
+        let new = self.pair.new.own();
         let (source, follower) = tokio::try_join!(old.read_revision(), new.read_revision())?;
         new.raise_revision(follower, source.saturating_add(MARGIN + HEADROOM)).await?;
         self.adds_margin.set(true);

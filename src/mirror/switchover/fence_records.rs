@@ -35,7 +35,8 @@ impl StoredClosure {
     pub(super) async fn read(client: &Client, id: MirrorId) -> Result<Self, RecordError> {
         let names = ["fence", "grants"].map(|name| id.key(name));
         let mut values = with_deadline(read_keys(&client.kv_client(), &names)).await?.values.into_iter();
-        let (fence, grants) = (values.next().flatten(), values.next().flatten());
+        let fence = values.next().flatten();
+        let grants = values.next().flatten();
         let record = fence.as_ref().map(|stored| FenceRecord::parse(&stored.value)).transpose()?;
         let grants = grants.map(|stored| serde_json::from_slice(&stored.value)).transpose();
         let grants = grants.map_err(|error| Unreadable::Form(error.to_string()))?;
@@ -152,6 +153,8 @@ fn delete_auth_keys(id: &MirrorId) -> TxnOp {
 /// Returns the revision of the transaction.
 async fn commit(client: &Client, when: Vec<Compare>, then: Vec<TxnOp>) -> Result<i64, RecordError> {
     let answer = with_deadline(client.kv_client().txn(Txn::new().when(when).and_then(then))).await?;
-    let header = answer.header().filter(|_| answer.succeeded());
-    header.map(etcd_client::ResponseHeader::revision).ok_or(RecordError::Changed)
+    if !answer.succeeded() {
+        return Err(RecordError::Changed);
+    }
+    answer.header().map(etcd_client::ResponseHeader::revision).ok_or(RecordError::Changed)
 }

@@ -283,7 +283,7 @@ impl Survey {
         }
 
         let failed = to_fence_error(&side.root);
-        let auth_user = side.client_role.as_deref().filter(|_| has_enabled_auth);
+        let auth_user = if has_enabled_auth { side.client_role.as_deref() } else { None };
         let site = if let Purpose::Follows(site) = purpose { Some(site) } else { None };
         let update = |closure| Update { closure, handed_over: &handed_over, auth_user, site };
         let mut both = stored.with(&wanted);

@@ -28,7 +28,7 @@ const MIRRORS_PER_PAGE: u32 = 50;
 
 /// Notes an EtcdMirror that the watch reports.
 pub(super) fn note_object(outlines: &Outlines, object: &DynamicObject, event_kind: EventKind) {
-    let outline = outline(object).filter(|_| event_kind != EventKind::Deleted);
+    let outline = if event_kind == EventKind::Deleted { None } else { outline(object) };
     let mut watched = lock(&outlines.watched);
     let all = match event_kind {
         EventKind::Listed => &mut watched.incomplete,

@@ -285,12 +285,14 @@ fn site_input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Resu
             let auth = checked_secret(observed, site, external.auth_secret_ref.as_ref(), check_auth)?;
             let (credentials, mounts) = credential_mounts("site", &site.name, tls, auth);
             // The agent's own user passes a fence, so applications must not get it.
-            let client = external
-                .client_secret
-                .as_deref()
-                .or(tls.filter(|_| !fences_roles(desired)).map(|(name, _)| name));
+            let client = external.client_secret.as_deref().or(if fences_roles(desired) {
+                None
+            } else {
+                tls.map(|(name, _)| name)
+            });
             // The ConfigMap only names a Secret.
-            let named = client.or(tls.filter(|_| desired.spec.fence.is_none()).map(|(name, _)| name));
+            let named =
+                if desired.spec.fence.is_none() { client.or(tls.map(|(name, _)| name)) } else { client };
             Ok(SiteInput {
                 site: Site {
                     name: site.name.clone(),
@@ -674,9 +676,9 @@ fn needs_former_root(
 fn as_root(desired: &Desired, root: &BTreeMap<String, CredentialFiles>, site: Site) -> Site {
     let is_cluster =
         desired.sites.iter().any(|wanted| wanted.name == site.name && wanted.cluster_ref.is_some());
-    match root.get(&site.name).filter(|_| is_cluster) {
-        Some(root) => Site { credentials: site.credentials.of_root(root), ..site },
-        None => Site { fence_switches_auth: false, ..site },
+    match root.get(&site.name) {
+        Some(root) if is_cluster => Site { credentials: site.credentials.of_root(root), ..site },
+        _ => Site { fence_switches_auth: false, ..site },
     }
 }
 

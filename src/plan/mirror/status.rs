@@ -510,7 +510,8 @@ impl StatusInputs<'_> {
 
     /// The reason why the site in `spec.active` is not active, while the agent copies from the other one.
     fn why_not_switched(&self) -> Option<(Reason, String)> {
-        let (source, wanted) = (&self.source, &self.desired.spec.active);
+        let source = &self.source;
+        let wanted = &self.desired.spec.active;
         let pending =
             || (Reason::Switching, format!("spec.active is {wanted}, but {source} is still active."));
         (source != wanted)

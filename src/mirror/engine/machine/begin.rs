@@ -136,7 +136,7 @@ impl Machine {
             }
             (Mode::Follow | Mode::Once, None) => {}
         }
-        if let Some(active) = self.settings.active.clone().filter(|_| lacks_site) {
+        if lacks_site && let Some(active) = self.settings.active.clone() {
             let site = first_site(SiteRole::Active, FIRST_TERM, ClusterId(self.own.cluster), active);
             // Nothing else is requested from the source until this is answered.
             return self.commands.push(Command::WriteSiteKey(site.text()));

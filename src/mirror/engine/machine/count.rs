@@ -36,7 +36,7 @@ impl Machine {
             return Some(changed);
         }
         let is_ended = self.running_approval().is_some_and(|approval| approval.covers == Covers::All);
-        let halt = self.ledger.halt.clone().filter(|_| !is_ended).map(CountReason::Halted);
+        let halt = if is_ended { None } else { self.ledger.halt.clone().map(CountReason::Halted) };
         if let Some(reason) = halt.or(mismatch) {
             return Some(reason);
         }

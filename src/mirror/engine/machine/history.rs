@@ -25,7 +25,10 @@ impl Machine {
         let compacted = std::mem::take(&mut self.source_compacted);
         self.history_check = None;
         let last = self.waiting.back().and_then(last_change_of).or_else(|| self.stored_last_change());
-        let Some(last) = last.filter(|_| self.position.scan().is_none()) else { return known };
+        let Some(last) = last else { return known };
+        if self.position.scan().is_some() {
+            return known;
+        }
         // One revision earlier, because some releases lose the deletes of the compacted revision.
         let first = if last.revision > 0 { last.revision - 1 } else { last.scanned };
         let from = first.max(known - MAX_REPLAYED_REVISIONS).max(compacted).min(known);

@@ -38,8 +38,8 @@ impl Machine {
         }
         let leases_lost = self.start_comparison_if_due();
         let needs_scan = std::mem::take(&mut self.needs_scan);
-        let approval = self.approved_plan().filter(|_| streams);
-        let first_write = self.ledger.writes.first().filter(|_| streams);
+        let approval = if streams { self.approved_plan() } else { None };
+        let first_write = if streams { self.ledger.writes.first() } else { None };
         let was_written_during_scan =
             first_write.is_some_and(|write| write.revision <= self.foreign.scan_ended_at);
         let why = if leases_lost {
@@ -351,12 +351,9 @@ impl Machine {
         match self.stage {
             Stage::ReadingOwnKeys => {
                 // After a count, a run that has been replaced meanwhile must not take over again.
-                match self
-                    .why_ownership_is_lost(own.owner.as_ref(), own.checkpoint.as_ref())
-                    .filter(|_| self.is_owner)
-                {
-                    Some(stop) => self.stop(stop),
-                    None => self.accept_own_keys(own),
+                match self.why_ownership_is_lost(own.owner.as_ref(), own.checkpoint.as_ref()) {
+                    Some(stop) if self.is_owner => self.stop(stop),
+                    _ => self.accept_own_keys(own),
                 }
             }
             Stage::TakingOver => {
