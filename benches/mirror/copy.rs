@@ -87,7 +87,7 @@ impl Bench<'_> {
         target.distance(Duration::ZERO);
         match load {
             Load::Initial => target.etcd.empty().await,
-            Load::CatchUp => target.etcd.put_back("before").await,
+            Load::CatchUp => target.etcd.put_back(kept_target(contender)).await,
         }
         target.distance(distance);
         match contender {
@@ -175,10 +175,11 @@ impl Bench<'_> {
 
     /// Copies all keys, keeps a copy of the target, and then writes every key of the source again.
     async fn prepare_to_catch_up(&mut self) {
-        // An older build need not understand what this one stores.
-        let first = if self.plan.peer == Contender::Other { Contender::Other } else { Contender::Quorate };
-        self.run(Load::Initial, first, Duration::ZERO).await;
-        self.pair.target.etcd.keep("before").await;
+        let other = (self.plan.peer == Contender::Other).then_some(Contender::Other);
+        for build in other.into_iter().chain([Contender::Quorate]) {
+            self.run(Load::Initial, build, Duration::ZERO).await;
+            self.pair.target.etcd.keep(kept_target(build)).await;
+        }
         let source = self.pair.source.client().await;
         let puts = futures::stream::iter(0..self.plan.keys).map(|number| {
             let mut client = source.kv_client();
@@ -189,6 +190,13 @@ impl Bench<'_> {
         let last = self.plan.keys - 1;
         self.pair.source.etcd.put(key(last), value(last, 2)).await;
     }
+}
+
+/// The name of the target's copy from which a contender catches up.
+///
+/// Each build has its own, because the checkpoint of another one may be unreadable, or cause a scan.
+fn kept_target(contender: Contender) -> &'static str {
+    if contender == Contender::Other { "other" } else { "own" }
 }
 
 fn rate(keys: usize, seconds: f64) -> f64 {
