@@ -372,7 +372,8 @@ async fn ask_for_auth_state(
     let ask = async |address: &Address| {
         let member = RootAccess { address, identity };
         if !context.auth_store.is_auth_enabled(member).await? {
-            return Ok::<_, AuthError>(Some(Auth::Off));
+            // The status names no state until the spec or a fence has used auth.
+            return Ok::<_, AuthError>((wanted || last_state.is_some()).then_some(Auth::Off));
         }
         if !wanted {
             // The record of a fence is written before auth is turned on, and so is read afterwards.
