@@ -80,9 +80,9 @@ async fn a_mirror_in_one_direction() {
         .iter()
         .fold(line, |line, file| line.replace(&format!("--source-{file} "), &format!("--source-{file} a-")));
     let _mirror = Running::start(&mut command(&line, &directory));
-    source.client().await.put("/catalogs/locks/a", "", None).await.unwrap();
+    source.client().await.put("/catalogs/cache/a", "", None).await.unwrap();
     is_copied(&source, &target, "/catalogs/a").await;
-    assert_eq!(target.client().await.get("/catalogs/locks/a", None).await.unwrap().count(), 0);
+    assert_eq!(target.client().await.get("/catalogs/cache/a", None).await.unwrap().count(), 0);
 }
 
 #[tokio::test]
@@ -103,12 +103,13 @@ async fn two_sites_take_turns() {
         &format!("quorate mirror --config dc.yaml --listen {listen}"),
         &directory,
     ));
-    is_copied(&south, &north, "/before").await;
-    fs::write(&file, config.replace("active: south", "active: north\nfence: Manual")).unwrap();
+    is_copied(&south, &north, "/app/before").await;
+    fs::write(&file, config.replace("active: south", "active: north\nfence: Manual\nrevisions: Rising"))
+        .unwrap();
     until("north is active", async || {
         let status = quorate_client::http::read(&listen.to_string(), "/status").await.unwrap();
         serde_json::from_slice::<serde_json::Value>(&status).unwrap()["active"] == "north"
     })
     .await;
-    is_copied(&north, &south, "/after").await;
+    is_copied(&north, &south, "/app/after").await;
 }
