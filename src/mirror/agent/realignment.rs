@@ -91,10 +91,12 @@ impl Agent {
                 "The records of {site} and {other} do not fit, as after a restore, and {why}. Or set revisions: Independent, and restart all clients afterwards."
             )));
         }
+        let baseline =
+            if own_records.is_some_and(Records::is_active) { Baseline::None } else { Baseline::InactiveSite };
         let mut is_fenced = false;
         // The plan is checked again behind the fence, because a write may have come before it.
         let plan = loop {
-            let plan = plan_for_approval(&pair, other, term, Baseline::None).await?;
+            let plan = plan_for_approval(&pair, other, term, baseline).await?;
             if !self.check_approval(old, &plan) {
                 let gives_up = self.state().known.situation(old).failover(other);
                 let mut problem = mismatch_problem(old, own_records, other_records, &plan, gives_up.as_ref());
@@ -130,6 +132,13 @@ impl Agent {
             )));
         }
         loss::realign_site(pair.new.own(), own_records.map(|own| &own.keys.site), term).await?;
+        if baseline == Baseline::InactiveSite
+            && plan_for_approval(&pair, other, term, baseline).await?.lost.hash != plan.lost.hash
+        {
+            return Err(refusal_problem(format!(
+                "Clients have written to {site} before it became active, so {other} would lose more values. Approve the next plan."
+            )));
+        }
         self.step(Step::Reverse);
         // The result does not matter here: the records say what is left to do.
         drop(admit_writers(old, &pair).await);

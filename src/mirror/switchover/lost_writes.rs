@@ -100,6 +100,8 @@ pub struct Search<'a> {
     lost: Lost,
     named_bytes: usize,
     hash: Sha256,
+    /// Whether the hash also depends on which values are discarded.
+    hashes_discarded: bool,
 }
 
 impl<'a> Search<'a> {
@@ -128,6 +130,7 @@ impl<'a> Search<'a> {
             lost,
             named_bytes: 0,
             hash,
+            hashes_discarded: false,
         }
     }
 
@@ -136,6 +139,12 @@ impl<'a> Search<'a> {
     pub(crate) fn for_plan(mut self, leases: LeasePolicy, scope: &str) -> Self {
         self.hash.update(scope);
         Self { leases, ..self }
+    }
+
+    /// Makes the hash depend on which values are discarded, and so on writes at the other site.
+    #[must_use]
+    pub(crate) fn hashing_discarded(self, hashes_discarded: bool) -> Self {
+        Self { hashes_discarded, ..self }
     }
 
     /// Takes the entries of the same key range from both sites.
@@ -202,6 +211,9 @@ impl<'a> Search<'a> {
         } else {
             self.hash.update(&entry.key);
             self.hash.update(entry.modified.to_be_bytes());
+            if self.hashes_discarded && !is_equal {
+                self.hash.update("discarded");
+            }
         }
         if !is_equal {
             self.lost.put_count += 1;

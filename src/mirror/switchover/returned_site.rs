@@ -29,6 +29,8 @@ pub(crate) enum Baseline {
     Checkpoint,
     /// Nothing: after a restore no revision in a record can be trusted, so every difference is listed.
     None,
+    /// Like `None`, for a new site that is not active yet. No write there may replace a value that the approval has not named.
+    InactiveSite,
 }
 
 /// What happens to the old site if it follows the new one.
@@ -122,8 +124,9 @@ async fn survey(
     let Divergence { position, copied, promoted } = diverged.unwrap_or_else(|| nothing_copied(&config));
     let scope = serde_json::json!([token, old.cluster, new.cluster, copied, config]).to_string();
     let begun = Lost { term, site: site.to_owned(), revision: old.revision, ..Lost::default() };
-    let mut search =
-        Search::new(&keyspace, &position, &copied, promoted, begun).for_plan(config.leases, &scope);
+    let mut search = Search::new(&keyspace, &position, &copied, promoted, begun)
+        .for_plan(config.leases, &scope)
+        .hashing_discarded(baseline == Baseline::InactiveSite);
     let source = AtRevision { site: pair.old.own(), revision: old.revision };
     let target = AtRevision { site: pair.new.own(), revision: new.revision };
     let reader = PairReader::new(source, target, config, keyspace.clone());
