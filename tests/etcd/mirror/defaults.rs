@@ -74,11 +74,23 @@ async fn the_follower_is_read_only_for_mirrored_keys_and_follows_each_edit() {
             .kvs()[0]
             .mod_revision()
     };
+    let restart = async |agent: Mirror| {
+        agent.kill();
+        let agent = Mirror::by_file(&file.path());
+        until_it_says(&agent, "its readiness", |said| said.readiness.is_some()).await;
+        pass(Duration::from_secs(1)).await;
+        agent
+    };
+    // The record is shortened after the permissions have changed, and then written once more, unless the agent ends first.
+    let is_shortened = async || {
+        own(&pair.target, "fence")
+            .await
+            .is_some_and(|record| !String::from_utf8_lossy(&record).contains("/other/"))
+    };
+    until("the record no longer lists /other/", is_shortened).await;
+    let agent = restart(agent).await;
     let written = fence().await;
-    agent.kill();
-    let agent = Mirror::by_file(&file.path());
-    until_it_says(&agent, "its readiness", |said| said.readiness.is_some()).await;
-    pass(Duration::from_secs(1)).await;
+    let _agent = restart(agent).await;
     assert_eq!(fence().await, written, "a fence that holds was written again");
 
     file.change(|config| config.fence = Some(Fence::Manual));
