@@ -279,7 +279,7 @@ fn format_facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirr
         format!("{}. To delete them: {request}", describe_leftovers(leftovers, status))
     });
     line("Leftovers", leftovers);
-    line("What now", Some(format_advice(status)));
+    line("What now", Some(format_advice(&object.map_or_default(EtcdMirror::name_any), status)));
     lines
 }
 
@@ -355,7 +355,7 @@ fn format_steps(switch: &SwitchStatus) -> String {
 }
 
 /// The message of the most serious condition.
-pub(super) fn format_advice(status: &EtcdMirrorStatus) -> String {
+pub(super) fn format_advice(name: &str, status: &EtcdMirrorStatus) -> String {
     let of = |type_: &str| status.conditions.iter().find(|condition| condition.type_ == type_);
     let bad_if = |type_: &str, bad: &str| of(type_).filter(|condition| condition.status == bad);
     let worst = bad_if("Stalled", "True")
@@ -374,7 +374,7 @@ pub(super) fn format_advice(status: &EtcdMirrorStatus) -> String {
         None => status.failover.as_ref().map_or("Nothing.".to_owned(), |failover| {
             let site = &failover.site;
             format!(
-                "{site} does not answer. Wait for it, or fail over with `mirror switch --gives-up {site}`."
+                "{site} does not answer. Wait for it, or fail over: kubectl quorate mirror switch {name} --gives-up {site}"
             )
         }),
     }
@@ -421,8 +421,8 @@ mod tests {
     fn a_silent_active_site_is_the_advice_before_a_condition_names_it() {
         let mut status = following();
         status["failover"] = json!({"site": "south", "term": 1});
-        let advice = format_advice(&mirror(&json!({}), status).status.unwrap());
-        assert!(advice.contains("--gives-up south"), "{advice}");
+        let advice = format_advice("dc", &mirror(&json!({}), status).status.unwrap());
+        assert!(advice.ends_with("kubectl quorate mirror switch dc --gives-up south"), "{advice}");
     }
 
     #[test]

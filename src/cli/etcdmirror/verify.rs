@@ -78,7 +78,10 @@ fn outcome(object: &EtcdMirror, before: &EtcdMirror) -> Option<(String, Exit)> {
         object.status.as_ref().filter(|status| status.observed_generation >= object.metadata.generation)?;
     // The source is compared at the checkpoint, so a target that has stopped following would pass as equal.
     if status.phase.as_deref() == Some("Stalled") {
-        return Some((format!("The mirror copies nothing. {}", format_advice(status)), Exit::Unavailable));
+        return Some((
+            format!("The mirror copies nothing. {}", format_advice(&object.name_any(), status)),
+            Exit::Unavailable,
+        ));
     }
     // A later request may have replaced this one, and answers it too. One that was done before does not.
     let requested = object.annotations().get(VERIFY)?;

@@ -251,6 +251,23 @@ fn a_realignment_waits_for_its_approval() {
 }
 
 #[test]
+fn a_write_to_the_inactive_new_source_voids_the_approval_of_a_realignment() {
+    check_without_bug(async |pair| {
+        let backup = pair.get().data(SOUTH).clone();
+        for site in [SOUTH, NORTH, SOUTH] {
+            pair.switch(site).await;
+        }
+        pair.get().restore(SOUTH, backup);
+        pair.until("a plan", |world| world.status(SOUTH).is_some_and(|status| status.plan.is_some())).await;
+        pair.get().approve(SOUTH);
+        pair.hold(SOUTH, Request::Realign).await;
+        pair.get().delete(SOUTH, "/k/1");
+        pair.release(SOUTH);
+        pass(30).await;
+    });
+}
+
+#[test]
 fn an_edit_after_the_promotion_gives_the_reverse_mirror_no_further_keys() {
     check(Bug::OwnsUnlistedKeys, "R2", async |pair| {
         pair.ask_for_switch(SOUTH);
