@@ -4031,7 +4031,7 @@ spec:
                     description: The newest repair.
                     properties:
                       cause:
-                        description: DataDiffer, DataUnusable, VolumeLost, MemberDown or MemberSlow.
+                        description: DataDiffer, DataUnusable, VolumeLost, MemberCrashed, MemberDown or MemberSlow.
                         type: string
                       member:
                         description: Name of the failed member.

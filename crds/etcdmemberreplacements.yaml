@@ -223,6 +223,56 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              evidence:
+                description: What the operator has found on a failed member before it was removed.
+                nullable: true
+                properties:
+                  keys:
+                    description: The first keys that differed, at most ten.
+                    items:
+                      description: A key that differed between a member and the others.
+                      properties:
+                        expectedRevision:
+                          description: The key's mod_revision on the other members. Absent if they lacked the key.
+                          format: int64
+                          nullable: true
+                          type: integer
+                        keyStart:
+                          description: The first half of the key, at most 48 bytes.
+                          type: string
+                        revision:
+                          description: The key's mod_revision on the member. Absent if the member lacked the key.
+                          format: int64
+                          nullable: true
+                          type: integer
+                      required:
+                      - keyStart
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  lastEqualAt:
+                    description: >-
+                      When the member was last found equal to the others. Clients may have read wrong
+                      data since. Absent if the running operator has never found it equal.
+                    nullable: true
+                    type: string
+                  log:
+                    description: The last lines of the member's log, without the fields that can quote a request.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  message:
+                    description: What could not be read, and why.
+                    nullable: true
+                    type: string
+                  subject:
+                    description: >-
+                      What differed from the other members, such as keys or leases. Absent if the
+                      member has failed in another way.
+                    nullable: true
+                    type: string
+                type: object
               finishedAt:
                 description: When the replacement ended, whether complete or not.
                 nullable: true

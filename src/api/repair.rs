@@ -28,7 +28,7 @@ pub struct Repair {
     /// Node of the failed member; absent if it had no Pod on a node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// DataDiffer, DataUnusable, VolumeLost, MemberDown or MemberSlow.
+    /// DataDiffer, DataUnusable, VolumeLost, MemberCrashed, MemberDown or MemberSlow.
     pub cause: String,
     /// What the operator has found.
     pub message: String,
@@ -49,12 +49,20 @@ pub enum RepairCause {
     MemberDown,
     /// The member was slow for longer than `spec.repair.unhealthyAfter`, and `spec.repair.slowMembers` is `Replace`.
     MemberSlow,
+    /// The member kept crashing, while the others ran with the same version and settings.
+    MemberCrashed,
 }
 
 impl RepairCause {
     /// All causes.
-    pub const ALL: [Self; 5] =
-        [Self::DataDiffer, Self::DataUnusable, Self::VolumeLost, Self::MemberDown, Self::MemberSlow];
+    pub const ALL: [Self; 6] = [
+        Self::DataDiffer,
+        Self::DataUnusable,
+        Self::VolumeLost,
+        Self::MemberDown,
+        Self::MemberSlow,
+        Self::MemberCrashed,
+    ];
 
     /// Parses [`Repair::cause`]; `None` for a cause that this version does not know.
     pub fn parse(text: &str) -> Option<Self> {

@@ -220,6 +220,9 @@ pub struct EtcdMemberReplacementStatus {
     /// When the replacement ended, whether complete or not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<String>,
+    /// What the operator has found on a failed member before it was removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub evidence: Option<Evidence>,
     /// The steps so far.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"], "maxItems" = 16))]
@@ -229,6 +232,44 @@ pub struct EtcdMemberReplacementStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+}
+
+/// What the operator has found on a failed member. It has no value and no whole key.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq, Default)]
+#[serde(rename_all = "camelCase")]
+pub struct Evidence {
+    /// The last lines of the member's log, without the fields that can quote a request.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub log: Vec<String>,
+    /// What differed from the other members, such as keys or leases. Absent if the member has failed in another way.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    /// When the member was last found equal to the others. Clients may have read wrong data since. Absent if the running operator has
+    /// never found it equal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_equal_at: Option<String>,
+    /// The first keys that differed, at most ten.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub keys: Vec<DifferingKey>,
+    /// What could not be read, and why.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+}
+
+/// A key that differed between a member and the others.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq, Default)]
+#[serde(rename_all = "camelCase")]
+pub struct DifferingKey {
+    /// The first half of the key, at most 48 bytes.
+    pub key_start: String,
+    /// The key's mod_revision on the member. Absent if the member lacked the key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<i64>,
+    /// The key's mod_revision on the other members. Absent if they lacked the key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected_revision: Option<i64>,
 }
 
 /// A step of the replacement.

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::FileExt as _;
 
-use crate::bolt::{BRANCH, ELEMENT_BYTES, FREELIST, LEAF, MAGIC, PAGE_HEADER_BYTES, meta_checksum};
+use quorate_etcd::bolt::{BRANCH, ELEMENT_BYTES, FREELIST, LEAF, MAGIC, PAGE_HEADER_BYTES, meta_checksum};
 
 /// The usual size of a page.
 const PAGE: usize = 4096;
@@ -233,7 +233,7 @@ fn split_into_branches(pages: Vec<Child>) -> Vec<Vec<Child>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bolt::Database;
+    use quorate_etcd::bolt::Database;
 
     #[test]
     fn no_branch_has_a_single_child() {
@@ -260,7 +260,7 @@ mod tests {
         let file = writer.finish().unwrap();
         let length = file.metadata().unwrap().len();
         assert_eq!(length % PAGE as u64, 0);
-        let database = Database::open(file, length).unwrap();
+        let database = Database::open(crate::inspect::OnDisk(file), length).unwrap();
         assert_eq!(database.buckets().unwrap(), [b"many".to_vec(), b"none".to_vec()]);
         let many = database.bucket(b"many").unwrap().unwrap();
         let mut next = 0_u32;

@@ -6,7 +6,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use quorate_client::compare::Record;
 use quorate_etcd::read_limits::LargestEntries;
 
-use crate::bolt::{Damage, Database, ReadAt};
+use quorate_etcd::bolt::{Damage, Database, ReadAt};
 
 /// The bucket with a record for each change of a key.
 pub const KEYS: &[u8] = b"key";
@@ -325,7 +325,7 @@ mod tests {
         records.finish().unwrap();
         let file = writer.finish().unwrap();
         let bytes = file.metadata().unwrap().len();
-        let contents = Contents::of(&Database::open(file, bytes).unwrap()).unwrap();
+        let contents = Contents::of(&Database::open(crate::inspect::OnDisk(file), bytes).unwrap()).unwrap();
         assert!(contents.own_keys == BTreeSet::from([fence]), "{} keys", contents.own_keys.len());
     }
 }

@@ -12,12 +12,13 @@ use std::pin::pin;
 
 use futures::{Stream, TryStreamExt as _};
 
-use crate::bolt::{Damage, ReadAt as _};
 use crate::contents::{Leased, Versioned, decode_record, for_each_record};
+use crate::inspect::OnDisk;
 use crate::inspect::Snapshot;
 use crate::replay::{Change, RebuildError, Replay, ReplayEnd};
 use crate::restore::{KeyState, Wanted};
 use crate::store::PieceFile;
+use quorate_etcd::bolt::{Damage, ReadAt as _};
 
 /// A longer pause, in revisions or in milliseconds, ends a series of requests.
 const MAX_PAUSE_REVISIONS: i64 = 1000;
@@ -285,7 +286,7 @@ impl Deletions {
     }
 
     fn read(&self, Span { offset, length }: Span) -> Result<Vec<u8>, Damage> {
-        Ok(self.values.read_bytes(offset, usize::try_from(length).map_err(|_| Damage::Record)?)?)
+        Ok(OnDisk(&self.values).read_bytes(offset, usize::try_from(length).map_err(|_| Damage::Record)?)?)
     }
 }
 

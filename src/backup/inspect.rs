@@ -1,5 +1,6 @@
 //! Opens a snapshot file, and verifies that it is whole.
 
+use std::borrow::Borrow;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
@@ -11,9 +12,9 @@ use std::time::Duration;
 use ring::digest::{Context, SHA256};
 use tempfile::NamedTempFile;
 
-use crate::bolt::{Damage, Database, ReadAt};
 use crate::contents::Contents;
 use crate::metadata::Metadata;
+use quorate_etcd::bolt::{Damage, Database, ReadAt};
 
 /// etcd ends a snapshot with the SHA-256 of all bytes before it. The size of the database is a multiple of `BLOCK_BYTES`.
 const CHECKSUM_BYTES: usize = 32;
@@ -105,7 +106,7 @@ impl Sum {
 
 /// A snapshot that is whole.
 pub struct Snapshot {
-    pub database: Database<File>,
+    pub database: Database<OnDisk>,
     pub contents: Contents,
     /// Leases, users, roles and alarms.
     pub metadata: Metadata,
@@ -128,10 +129,13 @@ pub enum InvalidSnapshot {
     Damaged(#[from] Damage),
 }
 
-impl ReadAt for File {
+/// The file of a database.
+pub struct OnDisk<F = File>(pub F);
+
+impl<F: Borrow<File>> ReadAt for OnDisk<F> {
     fn read_bytes(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; length];
-        self.read_exact_at(&mut bytes, offset)?;
+        self.0.borrow().read_exact_at(&mut bytes, offset)?;
         Ok(bytes)
     }
 }
@@ -199,7 +203,7 @@ fn read_and_check_freelist(path: &Path, bytes: u64) -> Result<Snapshot, InvalidS
 }
 
 fn read_snapshot(path: &Path, bytes: u64) -> Result<Snapshot, InvalidSnapshot> {
-    let database = Database::open(File::open(path).map_err(Damage::Read)?, bytes)?;
+    let database = Database::open(OnDisk(File::open(path).map_err(Damage::Read)?), bytes)?;
     let contents = Contents::of(&database)?;
     let metadata = Metadata::of(&database)?;
     Ok(Snapshot { database, contents, metadata, bytes })
@@ -273,7 +277,7 @@ mod tests {
 
     #[test]
     fn a_database_that_lost_only_free_pages_was_cut() {
-        use crate::bolt::{self, PAGE_HEADER_BYTES};
+        use quorate_etcd::bolt::{self, PAGE_HEADER_BYTES};
 
         let file = NamedTempFile::new().unwrap();
         let mut writer = crate::bolt_writer::Writer::new(file.reopen().unwrap()).unwrap();

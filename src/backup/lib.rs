@@ -1,7 +1,6 @@
 //! Backups of any etcd: snapshots as `etcdctl snapshot save` makes them, change logs, their verification, and the restore of
 //! their keys into a running etcd.
 
-pub mod bolt;
 pub mod bolt_writer;
 pub mod catalog;
 pub mod change_log;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use prost::Message;
 use quorate_etcd::users::MARKER;
 
-use crate::bolt::{Damage, Database, ReadAt};
 use crate::contents::{KEYS, decode_record};
+use quorate_etcd::bolt::{Damage, Database, ReadAt};
 
 pub const LEASES: &[u8] = b"lease";
 pub(crate) const ALARMS: &[u8] = b"alarm";

@@ -12,7 +12,6 @@ use std::pin::pin;
 use futures::{Stream, TryStreamExt as _};
 use prost::Message as _;
 
-use crate::bolt::Damage;
 use crate::bolt_writer::{BucketWriter, Writer};
 use crate::change_log::Damaged;
 use crate::contents::{
@@ -24,6 +23,7 @@ use crate::metadata::{ALARMS, Auth, Entries, LEASES, Lease};
 use crate::replay::{Change, Replay};
 pub use crate::replay::{RebuildError, ReplayEnd};
 pub use crate::store::PieceFile;
+use quorate_etcd::bolt::Damage;
 
 /// How the new snapshot differs from what etcd had.
 #[derive(Clone, Debug, Default)]

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use crate::bolt::Damage;
 use crate::change_log::{Damaged, LogEntry, parse};
 use crate::contents::Revision;
 use crate::store::StoreError;
+use quorate_etcd::bolt::Damage;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RebuildError {

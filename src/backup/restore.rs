@@ -8,9 +8,9 @@ use etcd_client::{Client, Compare, CompareOp, Error, KeyValue, Txn, TxnOp};
 use quorate_client::error::{EtcdError, classify};
 use quorate_client::key_pages::KeyPages;
 
-use crate::bolt::Damage;
 use crate::inspect::Snapshot;
 use crate::sorted_keys::{Entry, SortedKeys};
+use quorate_etcd::bolt::Damage;
 
 /// Keys that are compared at a time.
 const KEYS_PER_BATCH: usize = 1000;

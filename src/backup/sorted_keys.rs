@@ -9,9 +9,9 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Seek as _, Wr
 
 use prost::Message;
 
-use crate::bolt::Damage;
 use crate::contents::{KeyValue, decode_record, for_each_record};
 use crate::inspect::Snapshot;
+use quorate_etcd::bolt::Damage;
 
 /// The approximate memory of one run.
 const RUN_BYTES: usize = 16 << 20;

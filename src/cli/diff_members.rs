@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use quorate_api::condition::DATA_CONSISTENT;
 use quorate_api::reason::Reason;
-use quorate_client::compare::{Account, Differences, NotCompared, Record, find_differences};
+use quorate_client::compare::{Differences, Item, NotCompared, Record, find_differences};
 use quorate_diagnosis::doctor::agreement::{describe_split, name_of};
 use quorate_etcd::MemberId;
 use quorate_etcd::key::escaped;
@@ -31,7 +31,7 @@ const BACKUP: &str = "backup";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct BetweenMembers {
-    /// Compare the members with each other: keys, leases, users and roles. It needs no --prefix, and reads a backup only if a flag chooses one.
+    /// Compare the members with each other: keys, leases, users, roles and member lists. It needs no --prefix, and reads a backup only if a flag chooses one.
     #[arg(long)]
     pub(crate) members: bool,
     /// With --members, also show the values.
@@ -49,7 +49,7 @@ struct Report {
     revisions: BTreeMap<String, i64>,
     revisions_differ: bool,
     keys: Vec<Key>,
-    /// Leases, users and roles.
+    /// What members have besides keys, such as leases and users.
     entries: Vec<Entry>,
     truncated: bool,
     not_compared: Vec<String>,
@@ -111,33 +111,22 @@ impl BetweenMembers {
         };
         let name = |id: &MemberId| name_of(survey, *id);
         let cause = |error: &NotCompared| error.message(|id| Some(name(&id)));
-        let Differences { revisions, diverged, keys, has_more_keys, unsettled, leases, accounts } =
+        let Differences { revisions, diverged, keys, has_more_keys, unsettled, items } =
             find_differences(&compared, &members.dialer, sides.prefix(), limit, copy).await.map_err(
                 |error| Problem::Other(format!("the members cannot be compared: {}", cause(&error))),
             )?;
 
         let mut not_compared = describe_uncompared(survey, |id| compared.contains_key(&id));
-        not_compared.extend(leases.as_ref().err().map(|error| format!("leases, because {}", cause(error))));
-        not_compared.extend(
-            accounts.as_ref().err().map(|error| format!("users and roles, because {}", cause(error))),
-        );
+        not_compared.extend(items.iter().filter_map(|(subject, found)| {
+            Some(format!("{subject}, because {}", cause(found.as_ref().err()?)))
+        }));
         not_compared.extend((unsettled > 0).then(|| format!("keys that change too fast ({unsettled})")));
 
-        let accounts = accounts.into_iter().flatten().map(|(account, holders)| match account {
-            Account::User(user) => ("user", user, holders),
-            Account::Role(role) => ("role", role, holders),
-        });
-        let leases =
-            leases.into_iter().flatten().map(|(id, holders)| ("lease", format!("{id:016x}"), holders));
-        let mut entries = accounts.chain(leases).map(|(kind, entry, holders)| {
+        let items = items.into_iter().flat_map(|(_, found)| found).flatten();
+        let mut entries = items.map(|(Item { kind, name: entry }, holders)| {
             let absent = compared.iter().filter(|(id, member)| !member.learner && !holders.contains(id));
             let absent = absent.map(|(id, _)| name(id)).collect();
-            Entry {
-                kind,
-                name: escaped(entry.as_bytes()),
-                present: holders.iter().map(name).collect(),
-                absent,
-            }
+            Entry { kind, name: entry, present: holders.iter().map(name).collect(), absent }
         });
 
         let mut revisions: BTreeMap<_, _> =

@@ -45,6 +45,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("backups", &["main"]),
     ("diff", &["main --at=-10m --prefix /app/", "main --members", "main --members --values --from main.db"]),
     ("restore", &["main --at latest", "main --from main.db", "main --revision 48211 --gives-up 7c3a1f0e"]),
+    ("old-data", &["main main-1 old.db"]),
     ("recover", &["main", "main --survivor main-0 --lost main-1,main-2 --gives-up 7c3a1f0e"]),
     ("restore-keys", &["main --prefix /app/ --undo", "main --at=-10m --prefix /app/ --yes"]),
     (

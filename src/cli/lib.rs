@@ -24,6 +24,7 @@ mod logging;
 mod mirror;
 mod near_miss;
 mod object_name;
+mod old_data;
 mod operator;
 mod output;
 mod problem;
@@ -101,6 +102,9 @@ enum Command {
     /// Choose whose data stay when members have different ones; the others are rebuilt.
     #[command(after_help = EXIT_CODES)]
     Resolve(resolve::Arguments),
+    /// Copy the database of a member that was repaired or replaced into a file.
+    #[command(after_help = EXIT_CODES)]
+    OldData(old_data::Arguments),
     /// Restart members one at a time, while all are healthy.
     #[command(after_help = EXIT_CODES)]
     Restart(restart::Arguments),
@@ -212,7 +216,7 @@ fn build_command() -> clap::Command {
 const GROUPS: [(&str, &[&str]); 7] = [
     ("State and diagnosis", &["status", "health", "doctor", "du", "top", "history", "explain"]),
     ("Keys and users", &["ctl", "users", "diff"]),
-    ("Members", &["restart", "replace", "resolve"]),
+    ("Members", &["restart", "replace", "resolve", "old-data"]),
     ("Backup and recovery", &["backup", "backups", "restore", "restore-keys", "recover"]),
     ("Mirrors", &["mirror"]),
     ("Other etcd clusters", &["adopt"]),
@@ -276,6 +280,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Backups { cluster, output } => cluster.list(output).await,
         Command::Diff(arguments) => diff::execute(arguments).await,
         Command::Restore(arguments) => restore::execute(arguments).await,
+        Command::OldData(arguments) => old_data::execute(arguments).await,
         Command::Recover(arguments) => recover::execute(arguments).await,
         Command::RestoreKeys(arguments) => restore_keys::execute(arguments).await,
         Command::Crds(arguments) => crds::execute(&arguments),

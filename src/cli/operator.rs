@@ -6,8 +6,6 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
 use quorate_operator::lease::{LeaseConfig, LeaseTimes};
 use quorate_operator::run::{OperatorConfig, run};
 use quorate_plan::inheritance::{InheritanceRules, KeyPattern};
@@ -17,11 +15,6 @@ use quorate_plan::installation::{ETCD_REPOSITORY, Installation, RollOutLimit};
 use crate::exit::Exit;
 use crate::logging;
 use crate::problem::Problem;
-
-/// The operator's container in the chart.
-const CONTAINER: &str = "operator";
-/// Deadline for reading the operator's own Pod: below the 30 s after which the liveness probe would end it without a message.
-const OWN_POD_DEADLINE: Duration = Duration::from_secs(15);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
@@ -143,14 +136,10 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         Some(identity) => identity,
         None => host_name()?,
     };
-    let image = match arguments.image {
-        Some(image) => image,
-        None => own_image(&lease_namespace, &identity).await?,
-    };
     let User(user) = arguments.run_as_user;
 
     let installation = Installation {
-        image,
+        image: arguments.image.unwrap_or_default(),
         user,
         run_as_group: arguments.run_as_group.map_or(GroupId::SameAsUser, |Group(id)| id.into()),
         fs_group: arguments.fs_group.map_or(GroupId::SameAsUser, |Group(id)| id.into()),
@@ -179,21 +168,6 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     })
     .await?;
     Ok(Exit::Done)
-}
-
-/// Reads the operator's image from its own Pod. So one override of that image, as by kustomize or an admission policy, reaches all
-/// Pods that the operator creates.
-async fn own_image(namespace: &str, name: &str) -> anyhow::Result<String> {
-    let read = async {
-        let pods: Api<Pod> = Api::namespaced(kube::Client::try_default().await?, namespace);
-        let pod = tokio::time::timeout(OWN_POD_DEADLINE, pods.get(name)).await??;
-        let containers = pod.spec.unwrap_or_default().containers;
-        let own = containers.into_iter().find(|container| container.name == CONTAINER);
-        own.and_then(|container| container.image).with_context(|| format!("it has no container {CONTAINER}"))
-    };
-    read.await.with_context(|| {
-        format!("cannot read the operator's image from its Pod {namespace}/{name}; permit that, or set QUORATE_IMAGE")
-    })
 }
 
 /// Removes empty names, as from `env: {value: ""}` in a manifest.

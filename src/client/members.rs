@@ -18,11 +18,13 @@ use quorate_etcd::survey::{Alarm, GuestMetrics, Inspection, ListedMember, NoAnsw
 use quorate_etcd::tls_failure::TlsFailure;
 use quorate_etcd::{ClusterId, MemberId};
 
+use crate::compare::find_differing_keys;
 use crate::compare::{Connected, compaction_hashes, compare, compare_keys};
 use crate::connect::{Dialer, Sessions};
 use crate::error::{chain, error_message};
 use crate::guest;
 use crate::handshake::find_failure;
+use quorate_etcd::hash::DifferingKeys;
 
 use crate::pace::LONG_DEADLINE;
 use crate::survey::{
@@ -115,6 +117,19 @@ impl Members for Dialled {
         Box::pin(async move {
             let compared = compare(&members, &self.dialer(identity), depth, &progress).await;
             compared.map_err(|error| error.message(|id| name_of(members.get(&id)?)))
+        })
+    }
+
+    fn differing_keys(
+        &self,
+        members: Participants,
+        identity: Option<ClientIdentity>,
+        limit: usize,
+        within: Duration,
+    ) -> Asked<'_, Result<DifferingKeys, NoAnswer>> {
+        Box::pin(async move {
+            let keys = find_differing_keys(&members, &self.dialer(identity), limit, within).await;
+            keys.map_err(|error| error.message(|id| name_of(members.get(&id)?)))
         })
     }
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_backup::bolt::Damage;
 use quorate_backup::change_log::{Damaged, LogEntry, Piece, parse};
+use quorate_etcd::bolt::Damage;
 
 use crate::records::{DatabaseFile, Record};
 

@@ -1,6 +1,6 @@
 //! The newest changes below a prefix. Puts that follow each other make one row, and so do deletions.
 
-use quorate_backup::bolt::Damage;
+use quorate_etcd::bolt::Damage;
 
 use crate::records::DatabaseFile;
 

@@ -6,9 +6,10 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 
 use prost::encoding::decode_varint;
-use quorate_backup::bolt::{Damage, Database, ReadAt};
 use quorate_backup::contents::{COMPACTED, KEYS, META, revision};
+use quorate_backup::inspect::OnDisk;
 use quorate_backup::metadata::LEASES;
+use quorate_etcd::bolt::{Damage, Database, ReadAt};
 
 /// Bytes of one read while the walk moves backwards through the file.
 const WINDOW_BYTES: u64 = 256 << 10;
@@ -85,7 +86,7 @@ impl ReadAt for Backwards {
         }
         window
             .get(offset, length)
-            .map_or_else(|| self.file.read_bytes(offset, length), |bytes| Ok(bytes.to_vec()))
+            .map_or_else(|| OnDisk(&self.file).read_bytes(offset, length), |bytes| Ok(bytes.to_vec()))
     }
 }
 

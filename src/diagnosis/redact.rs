@@ -1,24 +1,7 @@
-//! Removes from objects and logs what could be a secret, or a key or value of etcd, before they go into a bug report.
+//! Removes from objects what could be a secret, or a key or value of etcd, before they go into a bug report.
 
+use quorate_report::member_log::REMOVED;
 use serde_json::{Map, Value};
-
-const REMOVED: &str = "(removed)";
-
-/// Fields of etcd's log lines whose text is kept. Others may quote a request, and so keys, values and users.
-const LOG_TEXTS: [&str; 12] = [
-    "level",
-    "ts",
-    "logger",
-    "caller",
-    "msg",
-    "error",
-    "took",
-    "duration",
-    "expected-duration",
-    "stacktrace",
-    "from",
-    "to",
-];
 
 /// Removes the values of environment variables, the commands of sidecars, the annotations of other tools, termination messages,
 /// volume options and `managedFields`, at any depth.
@@ -76,27 +59,6 @@ fn remove_unless(fields: &mut Map<String, Value>, stays: impl Fn(&str) -> bool) 
     }
 }
 
-/// Redacts a line of a member's log. A line that is not JSON is kept only if it belongs to a crash report of Go.
-pub fn log_line(line: &str) -> String {
-    let Ok(mut fields) = serde_json::from_str::<Map<String, Value>>(line) else {
-        let is_of_a_crash = ["panic: runtime error", "fatal error: ", "goroutine ", "go.etcd.io/"]
-            .iter()
-            .any(|start| line.starts_with(start))
-            || line.starts_with('\t') && line.contains(".go:");
-        return if is_of_a_crash { line } else { REMOVED }.to_owned();
-    };
-    for (name, value) in &mut fields {
-        if !(value.is_number()
-            || value.is_boolean()
-            || LOG_TEXTS.contains(&name.as_str())
-            || name.ends_with("-id"))
-        {
-            *value = REMOVED.into();
-        }
-    }
-    Value::Object(fields).to_string()
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -117,16 +79,5 @@ mod tests {
                 && ["member", "--quota", "TOKEN", "envoy"].iter().all(|kept| text.contains(kept)),
             "{text}"
         );
-    }
-
-    #[test]
-    fn requests_are_removed_from_logs() {
-        let line = r#"{"msg":"apply request took too long","request":"put:<key:\"SECRET\">","size":3,"steps":["SECRET"],"took":"1s"}"#;
-        assert_eq!(
-            log_line(line),
-            r#"{"msg":"apply request took too long","request":"(removed)","size":3,"steps":"(removed)","took":"1s"}"#
-        );
-        assert_eq!([r#"{"cut":"SECRET"#, "panic: SECRET"].map(log_line), [REMOVED; 2]);
-        assert_eq!(log_line("goroutine 7 [running]:"), "goroutine 7 [running]:");
     }
 }

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::hash::BuildHasher as _;
 
 use foldhash::quality::RandomState;
-use quorate_backup::bolt::Damage;
+use quorate_etcd::bolt::Damage;
 
 use crate::records::{DatabaseFile, Record};
 use crate::tree::{Amount, Grouping, Tree, key_as_single_part};

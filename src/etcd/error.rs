@@ -36,6 +36,8 @@ pub enum EtcdError {
     RequestTooLarge,
     /// A response exceeds the limit of the client.
     ResponseTooLarge,
+    /// A response cannot be encoded or decoded, as for a name that is not UTF-8.
+    Undecodable,
     /// The server has ended the TLS handshake because it shares no algorithm with the client.
     NoCommonAlgorithm,
     /// Either end of a TLS connection rejects the other.
@@ -75,10 +77,12 @@ const TABLE: &[(&str, EtcdError)] = &[
     ("request is too large", EtcdError::RequestTooLarge),
     // From etcd's gRPC server.
     ("received message larger than max", EtcdError::RequestTooLarge),
+    ("grpc: error while marshaling", EtcdError::Undecodable),
     // From a proxy such as nginx, which accepts 1 MB by default.
     ("HTTP status code 413", EtcdError::RequestTooLarge),
-    // From the client's libraries: tonic, rustls, h2 and std.
+    // From the client's libraries: tonic, prost, rustls, h2 and std.
     ("message length too large", EtcdError::ResponseTooLarge),
+    ("failed to decode Protobuf message", EtcdError::Undecodable),
     ("HandshakeFailure", EtcdError::NoCommonAlgorithm),
     ("certificate", EtcdError::Certificate),
     ("received fatal alert", EtcdError::Certificate),

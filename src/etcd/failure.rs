@@ -109,7 +109,7 @@ pub enum Remedy {
     Replace,
     /// The failure ends by itself, or the data are not at fault.
     Wait,
-    /// A user must decide.
+    /// The failure alone allows no repair.
     Ask,
 }
 
@@ -298,6 +298,14 @@ impl Failure {
         }
     }
 
+    /// Whether a new member on a new volume may be spared this failure. The planner replaces a member that keeps failing so.
+    pub fn may_be_of_this_member(&self) -> bool {
+        !matches!(
+            self,
+            Self::OutOfMemory | Self::DiskFull | Self::PeersDiffer | Self::VolumeInUse | Self::NameUnresolved
+        )
+    }
+
     /// The repair that this failure allows. Everything else that must hold first, above all a quorum without this
     /// member, is proven by the planner.
     pub fn remedy(&self) -> Remedy {
@@ -353,7 +361,9 @@ fn find_failure(table: &[(&str, Failure)], text: &str) -> Option<Failure> {
 pub fn explaining_line(lines: &[String]) -> Option<String> {
     let line =
         lines.iter().rev().find(|line| of_line(line).is_some()).cloned().or_else(|| last_message(lines))?;
-    Some(plain_log_message(&line).unwrap_or(line))
+    let message = plain_log_message(&line).unwrap_or(line);
+    // bbolt quotes the bytes of a damaged page, which may be those of a key or a value.
+    message.split("(hex)").next().map(str::to_owned)
 }
 
 /// Message and error of a JSON log line, which the guard may have truncated.
@@ -394,6 +404,7 @@ mod tests {
             Some("panic: failed to save snapshot [recovered]")
         );
         assert_eq!(explaining_line(&[]), None);
+        assert_eq!(explaining_line(&["panic: key[0]=(hex)2f73686f70".to_owned()]).unwrap(), "panic: key[0]=");
     }
 
     /// etcd 3.6 ends like this on a full disk after a power failure. Older guards keep only the second line.

@@ -12,6 +12,8 @@ pub const PLAIN_PEER_PORT: u16 = 2382;
 pub const GATEWAY_PORT: u16 = 2383;
 /// Port for metrics and probes, in plain HTTP.
 pub const METRICS_PORT: u16 = 2381;
+/// Where the member's volume is mounted.
+pub const VOLUME_DIR: &str = "/var/lib/etcd";
 /// etcd's data directory inside the member's volume.
 const DATA_DIR: &str = "/var/lib/etcd/data";
 /// Where the member's certificates are mounted.

@@ -67,6 +67,9 @@ impl Participant {
     }
 }
 
+/// Keys that differ, each with its `mod_revision` at the members that have it.
+pub type DifferingKeys = BTreeMap<Vec<u8>, BTreeMap<MemberId, i64>>;
+
 pub type Participants = BTreeMap<MemberId, Participant>;
 
 /// A participant in a handover, whose two sides accept different credentials.
@@ -99,7 +102,7 @@ impl CompactionHashes {
 pub enum Depth {
     /// Whether the same writes have led to the same revision.
     Revisions,
-    /// The lists of leases, users and roles.
+    /// The lists of leases, users, roles and members, and in a small database the passwords and TTLs.
     Lists,
     /// All current keys.
     Keys,
@@ -111,6 +114,7 @@ pub enum Subject {
     Revisions,
     Leases,
     Users,
+    Members,
     Keys,
     /// etcd's own hash.
     #[default]
@@ -123,6 +127,7 @@ impl std::fmt::Display for Subject {
             Self::Revisions => "revisions",
             Self::Leases => "leases",
             Self::Users => "users or roles",
+            Self::Members => "member lists",
             Self::Keys => "keys",
             Self::History => "keys or their history",
         })

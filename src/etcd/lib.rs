@@ -1,6 +1,7 @@
 //! etcd's rules as plain data: quorum, versions, flags, IDs, and what members answer. `quorate-client` makes the requests.
 
 pub mod address;
+pub mod bolt;
 pub mod credential_files;
 pub mod defects;
 pub mod error;
@@ -14,6 +15,7 @@ pub mod metrics;
 pub mod progress;
 pub mod quorum;
 pub mod read_limits;
+pub mod sieve;
 pub mod survey;
 pub mod tls_failure;
 pub mod users;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::address::{Address, ClientIdentity, Login};
 use crate::error::{EtcdError, MemberError, is_from_server};
 use crate::hash::{
-    CompactionHashes, Compared, Copies, Depth, Hashes, KeyHash, Participants, WithCredentials,
+    CompactionHashes, Compared, Copies, Depth, DifferingKeys, Hashes, KeyHash, Participants, WithCredentials,
 };
 use crate::progress::Progress;
 use crate::survey::{Alarm, GuestMetrics, Inspection, ListedMember, NoAnswer, Peers, Survey};
@@ -113,6 +113,15 @@ pub trait Members: Send + Sync {
         revision: i64,
         progress: Progress,
     ) -> Asked<'_, Result<Hashes, NoAnswer>>;
+
+    /// The first `limit` keys that differ between the members, or those that are found `within` this time.
+    fn differing_keys(
+        &self,
+        members: Participants,
+        identity: Option<ClientIdentity>,
+        limit: usize,
+        within: Duration,
+    ) -> Asked<'_, Result<DifferingKeys, NoAnswer>>;
 
     /// The hashes that the voters have stored, if they have compacted beyond the revision `seen`. No member reads its database for that.
     fn compaction_hashes(

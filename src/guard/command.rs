@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
+use crate::export::{Data, export};
 use crate::guard::{self, Ending};
 use crate::{inspect, install, log, output};
 
@@ -35,16 +36,31 @@ fn run() -> ExitCode {
                 ExitCode::FAILURE
             }
         },
+        [verb, volume] if verb == "export-old" => export_to_stdout(Path::new(volume), Data::SetAside),
+        [verb, volume] if verb == "export" => export_to_stdout(Path::new(volume), Data::Last),
+        // Keeps a container running for an export, whose output must not go to the container's log.
+        [verb] if verb == "wait" => loop {
+            std::thread::park();
+        },
         [dashes, command @ ..] if dashes == "--" => {
             exit_like_etcd(guard::run(&|name| env::var_os(name), command))
         }
         _ => {
             log::error(
-                "usage: quorate-guard -- etcd ARGUMENT…, or: quorate-guard install DIRECTORY, or: quorate-guard inspect VOLUME",
+                "usage: quorate-guard -- etcd ARGUMENT…, or: quorate-guard install DIRECTORY, or: quorate-guard inspect|export|export-old VOLUME, or: quorate-guard wait",
             );
             ExitCode::from(EXIT_USAGE)
         }
     }
+}
+
+fn export_to_stdout(volume: &Path, data: Data) -> ExitCode {
+    let Err(error) = export(volume, data, &mut io::BufWriter::with_capacity(1 << 20, io::stdout().lock()))
+    else {
+        return ExitCode::SUCCESS;
+    };
+    drop(writeln!(io::stderr(), "{}", log::chain(&error)));
+    ExitCode::FAILURE
 }
 
 fn print_evidence(volume: &Path) -> io::Result<()> {

@@ -77,6 +77,7 @@ pub mod decide;
 pub mod disconnect;
 mod disk_activity;
 pub mod durable;
+pub mod export;
 mod guard;
 pub mod identity;
 pub mod inspect;

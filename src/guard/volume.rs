@@ -161,6 +161,13 @@ pub(crate) fn expired_set_aside_data(
     Ok(old)
 }
 
+/// Name of the old data that were put aside last.
+pub(crate) fn newest_set_aside_data(volume: &Path) -> Result<Option<String>, VolumeError> {
+    let numbered =
+        list_entries(volume)?.into_iter().filter_map(|name| Some((set_aside_number(&name)?, name)));
+    Ok(numbered.max().map(|(_, name)| name))
+}
+
 /// Whether a deletion was interrupted.
 pub(crate) fn is_discarding(volume: &Path) -> Result<bool, VolumeError> {
     let path = volume.join(DISCARDED);

@@ -19,6 +19,7 @@ pub mod metrics;
 pub mod mirror;
 mod needs;
 mod outlines;
+pub mod own_image;
 pub mod pace;
 pub mod permit;
 mod queue;

@@ -20,6 +20,7 @@ use crate::control::{Shared, run_controller};
 use crate::lease::{Candidate, LeaseConfig};
 use crate::listen::{ListenError, listen};
 use crate::metrics::Metrics;
+use crate::own_image::{self, OwnImageError};
 use crate::permit::WritePermit;
 use crate::scope::Scope;
 use crate::serve::serve;
@@ -33,7 +34,7 @@ pub struct OperatorConfig {
     /// Address of `/metrics`, `/livez` and `/readyz`; `None` for all addresses.
     pub listen: Option<SocketAddr>,
     pub lease: LeaseConfig,
-    /// Settings of the installation, which apply to all objects.
+    /// Settings of the installation, which apply to all objects. An empty image stands for that of the operator's own Pod.
     pub installation: Installation,
     /// Which labels and annotations the objects of a custom resource inherit from it.
     pub inheritance: InheritanceRules,
@@ -48,6 +49,8 @@ pub enum RunError {
     /// The address of `--listen` cannot be used.
     #[error(transparent)]
     Listen(#[from] ListenError),
+    #[error(transparent)]
+    OwnImage(#[from] OwnImageError),
     /// Signals cannot be received.
     #[error("cannot receive signals")]
     Signals(#[source] std::io::Error),
@@ -63,7 +66,7 @@ pub fn run(config: OperatorConfig) -> BoxFuture<'static, Result<(), RunError>> {
     Box::pin(run_operator(config))
 }
 
-async fn run_operator(config: OperatorConfig) -> Result<(), RunError> {
+async fn run_operator(mut config: OperatorConfig) -> Result<(), RunError> {
     raise_file_limit();
     let clock = ApiserverClock::new(Arc::new(jiff::Timestamp::now));
     let (client, watches) = connect_clients(clock.clone()).await.map_err(RunError::Client)?;
@@ -74,6 +77,13 @@ async fn run_operator(config: OperatorConfig) -> Result<(), RunError> {
     let server = tokio::spawn(serve(listener, metrics.clone(), wait_for_stop(stop.clone())));
 
     let identity = config.lease.identity.clone();
+    // The probes are served meanwhile.
+    if config.installation.image.is_empty() {
+        tokio::select! {
+            image = own_image::read(&client, &config.lease.namespace, &identity) => config.installation.image = image?,
+            () = wait_for_stop(stop.clone()) => return Ok(()),
+        }
+    }
     let mut candidate =
         Candidate::new(client.clone(), config.lease, config.namespaces.clone(), permit.clone());
     tracing::info!(identity, "waiting for the lease");

@@ -40,6 +40,8 @@ pub(crate) struct ObjectState {
     pub(crate) high_water_marks: HashMap<MemberId, (u64, u64)>,
     /// When a member's log was last read, and what it says about refused peers.
     pub(crate) translated_peer: Option<(Timestamp, Option<Translated>)>,
+    /// By member: since when its client port has failed in every observation, while its metrics have answered.
+    pub(crate) closed_since: BTreeMap<String, Timestamp>,
     pub(crate) measurements: Arc<Measurements>,
     /// By member: the last time that its guard stopped etcd, if an event has reported that.
     pub(crate) reported_guard_stops: BTreeMap<String, Timestamp>,

@@ -219,7 +219,12 @@ fn check_pod_deletion(observed: &Observed, precondition: &Precondition) -> Optio
     let pod = observed.pods.get(&precondition.name)?;
     let listed = observed.listed().unwrap_or_default();
     let member = listed.iter().find(|member| member.name == precondition.name);
-    let votes = listed.is_empty() || member.is_some_and(|member| !member.learner);
+    let record = &observed.record;
+    let name = &precondition.name;
+    let is_no_recorded_voter = record.joining.contains(name) || !record.members.contains_key(name);
+    let cannot_vote = is_no_recorded_voter
+        && observed.volumes.get(name).is_some_and(|volume| volume.state != VolumeState::Member);
+    let votes = if listed.is_empty() { !cannot_vote } else { member.is_some_and(|member| !member.learner) };
     let answer = observed.survey.get(&precondition.name).and_then(|answer| answer.as_ref().ok());
     // A member that is cut off from the others may still answer, but reads nothing with quorum.
     let serves = votes && (pod.ready || answer.is_some_and(|answer| answer.quorum.is_some()));
@@ -430,9 +435,11 @@ fn check_membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Opti
     }
     let Step::Change(change) = plan.step.as_ref()? else { return None };
     let listed = observed.listed().unwrap_or_default();
-    let has_unknown_member = listed
-        .iter()
-        .any(|member| desired.member_of(&member.peer_urls).is_none() && !desired.is_guest(&member.peer_urls));
+    let has_unknown_member = listed.iter().any(|member| {
+        !observed.record.has(member.id)
+            && desired.member_of(&member.peer_urls).is_none()
+            && !desired.is_guest(&member.peer_urls)
+    });
     violation_if(change.members != listed, Violation::StaleMemberList)
         .or_else(|| violation_if(has_unknown_member, Violation::UnknownMember))
         .or_else(|| {

@@ -1,6 +1,7 @@
 //! The configurations and reports of Quorate's programs in Pods, as plain data that those programs share with the planner.
 
 pub mod backup;
+pub mod member_log;
 pub mod mirror;
 
 /// The port of `/metrics`, `/livez` and `/readyz`: of the operator, of a mirror's agent and of a schedule's follower.

@@ -50,6 +50,47 @@ async fn a_protected_cluster_is_not_deleted_and_a_deleted_one_comes_back_with_it
     .await;
 }
 
+/// The quota holds the scale-up where a volume waits for its member.
+#[tokio::test]
+async fn an_adoption_continues_a_scale_up() {
+    story("adopt-scaling", async |story| {
+        story.quota(json!({"persistentvolumeclaims": "2"})).await;
+        story.create(json!({"replicas": 1})).await;
+        story.healthy().await;
+        story.write("kept-", 10).await;
+        story.patch(json!({"replicas": 3})).await;
+        let claims = story.api::<PersistentVolumeClaim>();
+        eventually("a second volume exists", async || {
+            (claims.list(&ListParams::default()).await.ok()?.items.len() == 2).then_some(())
+        })
+        .await;
+        kubectl(&["-n", &story.namespace, "delete", "ec", "main", "--cascade=foreground"]);
+        story.create(json!({"storage": {"existingVolumes": "Adopt"}})).await;
+        story.member_health("main-0", "Healthy").await;
+        kubectl(&["-n", &story.namespace, "delete", "resourcequota", "quota"]);
+        for member in story.healthy().await.members {
+            assert_eq!(story.count(&member.name, "kept-").await, 10);
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_corrected_size_reaches_a_claim_that_was_never_bound() {
+    story("unbound-size", async |story| {
+        story.create(json!({"replicas": 1, "storage": {"storageClassName": ""}})).await;
+        assert!(story.condition("Ready", "VolumeUnbound").await.contains("of 8Gi"));
+        for size in ["20Gi", "4Gi"] {
+            story.patch(json!({"storage": {"size": size}})).await;
+            let is_asked = async || {
+                story.condition("Ready", "VolumeUnbound").await.contains(&format!("of {size}")).then_some(())
+            };
+            eventually("the claim has the new size", is_asked).await;
+        }
+    })
+    .await;
+}
+
 /// Velero restores the same: objects without owners, and an EtcdCluster with another UID and no status.
 #[tokio::test]
 async fn pods_that_outlive_their_cluster_serve_until_they_are_adopted() {

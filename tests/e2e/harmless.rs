@@ -38,9 +38,9 @@ async fn stays_unharmed(story: &Story, mut step: impl AsyncFnMut(u64)) {
         (identities(&status), futures::future::join_all(MEMBERS.map(|name| restarts(story, name))).await)
     };
     let term = async || story.etcd("main-0").await.status().await.unwrap().raft_term();
-    // Only a comparison lists the users of these clusters.
+    // Only a comparison lists the roles of these clusters.
     let comparisons =
-        async || story.metrics("main-0").await.sum("grpc_server_started_total", "grpc_method=\"UserList\"");
+        async || story.metrics("main-0").await.sum("grpc_server_started_total", "grpc_method=\"RoleList\"");
     let (before, first_term) = (state().await, term().await);
     story.patch(json!({"repair": {"compareInterval": "10s"}})).await;
     let watch = async {

@@ -3,6 +3,8 @@
 
 #![expect(clippy::large_futures, reason = "stories run on the larger stack of .cargo/config.toml")]
 
+#[path = "../shared/damage.rs"]
+mod damage;
 mod operator;
 mod support;
 
@@ -13,6 +15,7 @@ mod backup;
 mod bad_input;
 mod bootstrap;
 mod buckets;
+mod campaign;
 mod certificates;
 mod cloud;
 mod company;
@@ -41,6 +44,7 @@ mod next_pod;
 mod nodes;
 mod picture;
 mod platform;
+mod precedence;
 mod quiet;
 
 mod recovery;

@@ -407,7 +407,11 @@ impl Story {
     }
 
     pub(crate) async fn identity_of(&self, cluster: &str) -> ClientIdentity {
-        let secret: Secret = self.api().get(&format!("{cluster}-client")).await.unwrap();
+        self.identity_in(&format!("{cluster}-client")).await
+    }
+
+    pub(crate) async fn identity_in(&self, secret: &str) -> ClientIdentity {
+        let secret: Secret = self.api().get(secret).await.unwrap();
         let data = secret.data.unwrap();
         let field = |name: &str| data.get(name).expect("the client Secret is whole").0.clone();
         ClientIdentity { authority: field("ca.crt"), certificate: field("tls.crt"), key: field("tls.key") }

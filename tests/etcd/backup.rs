@@ -384,8 +384,8 @@ async fn a_lasting_backup_outlives_the_regular_ones() {
 /// A damaged tree whose checksum is right, as from a faulty machine: no panic, and no endless walk.
 #[tokio::test]
 async fn damaged_pages_end_in_an_error() {
-    use quorate_backup::bolt::{Database, ReadAt};
     use quorate_backup::contents::Contents;
+    use quorate_etcd::bolt::{Database, ReadAt};
     struct Memory(Vec<u8>);
     impl ReadAt for Memory {
         fn read_bytes(&self, offset: u64, length: usize) -> std::io::Result<Vec<u8>> {

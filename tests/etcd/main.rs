@@ -3,7 +3,10 @@
 #[path = "../shared/antagonist.rs"]
 mod antagonist;
 mod backup;
+mod campaign;
 mod conformance;
+#[path = "../shared/damage.rs"]
+mod damage;
 mod diagnosis;
 #[path = "../shared/failure_fixtures.rs"]
 mod failure_fixtures;

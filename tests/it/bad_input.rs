@@ -236,10 +236,10 @@ fn a_missing_storage_class_is_reported_and_not_a_missing_node() {
     // As in a PersistentVolumeClaim, an empty class means hand-made PersistentVolumes without a class.
     let empty = json!({"storage": {"storageClassName": ""}});
     assert_eq!(refusals(&cluster(&empty), None), Vec::<String>::new());
-    expect!["The volume main-0 waits for a PersistentVolume without a storage class, because spec.storage.storageClassName is empty. Create one, or remove storageClassName for the default class."]
+    expect!["The volume main-0 waits for a PersistentVolume of 8Gi without a storage class, because spec.storage.storageClassName is empty. Create one, or remove storageClassName for the default class."]
         .assert_eq(&found(Some(""), &empty));
     // Also without the right to read storage classes.
-    expect!["The volume main-0 is not bound: its storage class standard is missing or has made no volume yet. `kubectl describe pvc main-0` says which. Correct the class, or spec.storage.storageClassName."]
+    expect!["The volume main-0 is not bound: its storage class standard is missing or has made no volume of 8Gi yet. `kubectl describe pvc main-0` says why. Correct the class, spec.storage.storageClassName or spec.storage.size."]
         .assert_eq(&found(Some("standard"), &json!({})));
 }
 

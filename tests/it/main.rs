@@ -29,6 +29,7 @@ mod mirror;
 #[path = "../shared/mirror_fixtures.rs"]
 mod mirror_fixtures;
 mod mirror_plan;
+mod own_image;
 #[path = "../shared/program.rs"]
 mod program;
 mod recoveries;

@@ -159,6 +159,7 @@ fn a_cluster_has_these_series() {
         quorate_cluster_repairs_total{namespace="team",name="main",cause="VolumeLost"} 0
         quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberDown"} 0
         quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberSlow"} 0
+        quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberCrashed"} 0
         quorate_cluster_known_defect{namespace="team",name="main",defect="RangeBypassesAuth",etcd_version="3.6.16",fixed_in="3.6.18",affects_users="true"} 1
     "#]].assert_eq(&of_clusters(&all()));
 }
@@ -183,6 +184,7 @@ fn a_new_sample_replaces_all_earlier_series() {
         quorate_cluster_repairs_total{namespace="team",name="main",cause="VolumeLost"} 0
         quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberDown"} 0
         quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberSlow"} 0
+        quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberCrashed"} 0
     "#]].assert_eq(&of_clusters(&metrics));
 }
 

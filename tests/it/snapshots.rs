@@ -1,11 +1,11 @@
 //! Snapshots that the tests make up.
 
-use quorate_backup::bolt::Database;
+use quorate_etcd::bolt::Database;
 
 #[test]
 fn a_page_that_spans_the_file_and_names_itself_is_read_once() {
     struct Counted(Vec<u8>, std::rc::Rc<std::cell::Cell<usize>>);
-    impl quorate_backup::bolt::ReadAt for Counted {
+    impl quorate_etcd::bolt::ReadAt for Counted {
         fn read_bytes(&self, offset: u64, length: usize) -> std::io::Result<Vec<u8>> {
             self.1.set(self.1.get() + length);
             Ok(self.0[usize::try_from(offset).unwrap()..][..length].to_vec())

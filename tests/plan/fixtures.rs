@@ -95,6 +95,7 @@ pub fn volume(name: &str, identity: Option<(ClusterId, MemberId)>) -> Volume {
         owned: false,
         bound: true,
         preexisting: false,
+        was_placed: false,
         deleting: false,
         storage_class: Some("standard".to_owned()),
         requested: "8Gi".to_owned(),

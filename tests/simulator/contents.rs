@@ -21,7 +21,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use quorate_api::consistency::Dispute;
 use quorate_etcd::MemberId;
-use quorate_etcd::hash::{Compared, Depth, Hashes, KeyHash, Participants, Subject, WithCredentials};
+use quorate_etcd::hash::{
+    Compared, Depth, DifferingKeys, Hashes, KeyHash, Participants, Subject, WithCredentials,
+};
 use quorate_etcd::membership::Call;
 use quorate_etcd::survey::NoAnswer;
 use quorate_plan::names;
@@ -330,6 +332,22 @@ pub(crate) fn compare(world: &mut World, members: &Participants, depth: Depth) -
         keys.hashes.insert(*id, KeyHash::of_keys(digest(&data.store.keys)));
     }
     Ok(if depth < Depth::Keys || revisions.differs() { revisions } else { keys })
+}
+
+/// The model's keys are numbers, and have no revisions.
+pub(crate) fn differing_keys(
+    world: &World,
+    members: &Participants,
+    limit: usize,
+) -> Result<DifferingKeys, NoAnswer> {
+    let mut keys = DifferingKeys::new();
+    for (id, member) in members {
+        let data = world.etcd.data(&process(world, &member.address)?).ok_or("a member does not answer")?;
+        for key in &data.store.keys {
+            keys.entry(format!("/key/{key}").into()).or_default().insert(*id, 1);
+        }
+    }
+    Ok(keys.into_iter().filter(|(_, holders)| holders.len() < members.len()).take(limit).collect())
 }
 
 /// What `Members::compare_keys` returns: as in the real client, the number of each member's group, which means nothing in another

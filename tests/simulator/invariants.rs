@@ -617,6 +617,7 @@ pub(crate) fn before_call(world: &mut World, truth: Option<&Truth>, call: &Call)
 /// Before a repair: it may not replace a voter that only the operator and Kubernetes cannot reach, while other members
 /// can.
 fn gives_up(world: &mut World, request: &Request, truth: &Truth) {
+    super::repairs::before_repair(world, request);
     let id = text(&request.body, "/spec/memberID").and_then(|id| id.parse::<MemberId>().ok());
     let Some((id, name)) = id.and_then(|id| Some((id, truth.voters.get(&id)?.clone()))) else { return };
     if is_only_unseen(world, truth, id)
@@ -676,7 +677,8 @@ fn lacks_only_room(world: &World, truth: &Truth, id: MemberId) -> bool {
     let node_is_up =
         disk.node.as_ref().is_some_and(|node| world.nodes.get(node) == Some(&true) && takes_pods(node));
     let goes = !claim["metadata"]["deletionTimestamp"].is_null();
-    let trusted = disk.stamp.is_some() && !disk.damaged && known && !forged && data.member == id;
+    let trusted =
+        disk.stamp.is_some() && !disk.damaged && !disk.garbled && known && !forged && data.member == id;
     (disk.full || world.starving.contains(name)) && trusted && node_is_up && !goes
 }
 
@@ -903,7 +905,7 @@ pub(crate) fn is_beyond_repair(world: &World) -> bool {
         let Some(data) = running.or(disk.data.data.as_deref()) else { return false };
         let now = (data.log.last_term(), data.log.last());
         let forged = data.store.keys.range(super::story::FORGED..).next().is_some();
-        let whole = (running.is_some() || !disk.damaged) && !forged;
+        let whole = (running.is_some() || !disk.damaged && !disk.garbled) && !forged;
         whole && data.member == **id && world.witness.high.get(id).is_none_or(|high| now >= *high)
     };
     let good = truth.voters.iter().filter(keeps).count();

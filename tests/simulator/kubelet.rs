@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::apiserver::policy::mounts_an_image;
 use super::apiserver::{Key, identity, text, uid_of};
 use super::etcd::{self, Millis, Start};
-use super::{NAMESPACE, World, disruption, illness, invariants, size};
+use super::{NAMESPACE, World, disruption, illness, invariants, repairs, room, size};
 
 /// How often a kubelet looks at its Pods.
 const TICK: Millis = 500;
@@ -36,12 +36,15 @@ const NOT_MOUNTED: &str = "ImageVolumeMountFailed: no such snapshotter";
 pub(crate) const BAD_FLAG: &str = "no-such-flag";
 
 /// What is on a volume.
+#[expect(clippy::struct_excessive_bools, reason = "faults that do not depend on each other")]
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Disk {
     pub(crate) stamp: Option<Stamp>,
     pub(crate) data: etcd::Disk,
     /// Whether the log is unreadable.
     pub(crate) damaged: bool,
+    /// Whether etcd crashes on the data with a message that Quorate does not know.
+    pub(crate) garbled: bool,
     /// Whether the volume is full: etcd ends at every start.
     pub(crate) full: bool,
     /// The node to which the volume is bound.
@@ -205,7 +208,10 @@ fn run_canary_pod(world: &mut World, name: &str) {
             let labels = &object["metadata"]["labels"];
             let fits =
                 selector.as_object().into_iter().flatten().all(|(label, value)| labels[label] == *value);
-            world.nodes[*node] && object["spec"]["unschedulable"] != true && fits
+            world.nodes[*node]
+                && object["spec"]["unschedulable"] != true
+                && fits
+                && room::has_room(world, node)
         };
         match world.nodes.keys().find(takes).cloned() {
             Some(node) => {
@@ -342,7 +348,7 @@ fn schedule(world: &mut World, name: &str) {
     let takes = |node: &str| {
         let object = world.api.get("Node", node).unwrap_or(&Value::Null);
         let fits = wanted.clone().all(|(label, value)| object["metadata"]["labels"][label] == *value);
-        let fits = fits && !is_full(world, pod, node);
+        let fits = fits && !is_full(world, pod, node) && room::has_room(world, node);
         let open = object["spec"]["unschedulable"] != true
             && object["spec"]["taints"].as_array().is_none_or(Vec::is_empty);
         world.nodes.get(node).copied().unwrap_or(false) && open && fits
@@ -451,7 +457,7 @@ fn start(world: &mut World, uid: &str, pod: &Value) {
         }
         Decision::Wipe(stamp) => {
             let disk = world.disks.entry(claim.clone()).or_default();
-            (disk.data, disk.damaged) = (etcd::Disk::default(), false);
+            (disk.data, disk.damaged, disk.garbled) = (etcd::Disk::default(), false, false);
             if let Some(container) = world.containers.get_mut(uid) {
                 (container.wiped, container.mark) = (Some(stamp.incarnation), None);
             }
@@ -476,6 +482,11 @@ fn start(world: &mut World, uid: &str, pod: &Value) {
     if unknown_flag {
         let line = format!("flag provided but not defined: -{BAD_FLAG}");
         return ended(world, uid, disk.data, json!({"exit": 2, "lines": [line]}));
+    }
+    let data = &world.disks[&claim];
+    if data.garbled && data.data.data.is_some() || repairs::crashes_everywhere(world, etcd) {
+        let data = data.data.clone();
+        return ended(world, uid, data, json!({"exit": 2, "lines": [repairs::UNKNOWN_PANIC]}));
     }
     let arguments: Vec<&str> = etcd["command"].as_array().unwrap().iter().filter_map(Value::as_str).collect();
     let start = flags(&arguments);

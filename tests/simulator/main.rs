@@ -8,6 +8,8 @@
 //! - [`size`]: large databases, with which starts, hashes and defragmentations take time
 //! - [`contents`]: silent damage to the data, which a snapshot copies
 //! - [`illness`]: members that are slow or do not serve, and the guard's orders
+//! - [`repairs`]: members that crash for an unknown reason
+//! - [`room`]: nodes that are full
 //! - [`disruption`]: evictions, and the counts of the PodDisruptionBudget
 //! - [`strangers`]: objects of other applications under names that Quorate uses
 //! - [`guests`]: handovers, with members that the operator does not run
@@ -21,6 +23,7 @@
 //! - [`search`]: stories generated from a seed; a story that breaks an invariant is shortened and printed
 //! - [`held_steps`]: such stories in which every step is delayed
 //! - [`modes`]: each kind of fault in each mode
+//! - [`recreations`]: an adoption after each write of each operation
 //! - [`next_pod`]: each cause of a restart against each obstacle to the next Pod
 //! - [`restore`]: a backup in the place of a cluster's data, with a crash after each write
 //! - [`restores`]: an EtcdRestore, with its own reconcile beside that of the cluster
@@ -58,9 +61,12 @@ mod mirror_reconcile;
 mod modes;
 mod next_pod;
 mod operator;
+mod recreations;
+mod repairs;
 mod rest;
 mod restore;
 mod restores;
+mod room;
 mod scripted_bugs;
 mod search;
 mod size;
@@ -138,6 +144,9 @@ pub(crate) struct World {
     pub(crate) inheritance: quorate_plan::inheritance::InheritanceRules,
     pub(crate) illnesses: illness::Illnesses,
     pub(crate) contents: contents::Contents,
+    pub(crate) crashes: repairs::Crashes,
+    /// The most Pods that a node takes.
+    pub(crate) capacity: Option<usize>,
     pub(crate) users: users::state::UserState,
     /// How long a volume takes to attach to a new Pod.
     pub(crate) attaching: Millis,
@@ -201,6 +210,8 @@ impl World {
             inheritance: quorate_plan::inheritance::InheritanceRules::default(),
             illnesses: illness::Illnesses::default(),
             contents: contents::Contents::default(),
+            crashes: repairs::Crashes::default(),
+            capacity: None,
             users: users::state::UserState::default(),
             attaching: 0,
             last_events: Vec::new(),

@@ -12,7 +12,7 @@ use super::guests::run;
 use super::story::{acts, run_story};
 
 /// Faults of a member, its volume, its node, the network, Kubernetes and the operator; and requests of a user.
-const FAULTS: [&str; 33] = [
+const FAULTS: [&str; 34] = [
     "kill main-1",
     "stop main-1",
     "starve main-1",
@@ -25,6 +25,7 @@ const FAULTS: [&str; 33] = [
     "wipe main-1",
     "lose-data main-1",
     "damage main-1",
+    "capacity 1",
     "copy main-1; put; work 3; roll-back main-1",
     "delete-volume main-1",
     "fill-disk main-1",

@@ -18,7 +18,7 @@ use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
 use quorate_etcd::error::MemberError;
 use quorate_etcd::hash::{
-    CompactionHashes, Compared, Copies, Depth, Hashes, KeyHash, Participants, WithCredentials,
+    CompactionHashes, Compared, Copies, Depth, DifferingKeys, Hashes, KeyHash, Participants, WithCredentials,
 };
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
 use quorate_etcd::progress::Progress;
@@ -724,6 +724,16 @@ impl Members for Way {
     }
 
     /// One request for each member, each of which may meet a fault.
+    fn differing_keys(
+        &self,
+        members: Participants,
+        _: Option<ClientIdentity>,
+        limit: usize,
+        _: Duration,
+    ) -> Asked<'_, Result<DifferingKeys, NoAnswer>> {
+        Box::pin(std::future::ready(super::contents::differing_keys(&lock(&self.0.world), &members, limit)))
+    }
+
     fn compare_keys(
         &self,
         members: BTreeMap<MemberId, WithCredentials>,
@@ -850,8 +860,10 @@ impl Members for Way {
     }
 
     /// In the simulator, a kubelet sees at once that etcd is ready.
-    fn is_ready(&self, _: Address) -> Asked<'_, bool> {
-        Box::pin(async { false })
+    /// Only the question about a member that is closed to clients is modelled.
+    fn is_ready(&self, member: Address) -> Asked<'_, bool> {
+        let name = member.name.split('.').next().unwrap_or_default();
+        Box::pin(std::future::ready(lock(&self.0.world).crashes.closed.contains(name)))
     }
 
     fn is_cut_off(&self, member: Address) -> Asked<'_, bool> {

@@ -47,6 +47,7 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
         endure(shared, &mut operators[0]).await;
         clear(&mut lock(shared));
     }
+    super::room::endure_full_nodes(shared, &mut operators[0]).await;
     let (mut quiet, mut passed, mut pause) = (0, 0, 1);
     let mut probations = 0;
     // Every start of a large member takes more than a minute.
@@ -61,6 +62,7 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
             return;
         }
         take_back(world);
+        super::repairs::follow_advice(world);
         super::contents::decide_tie(world);
         name_backup_again(world);
         choose_volumes(world);
@@ -149,6 +151,7 @@ pub(crate) fn remove_faults(world: &mut World) {
     world.backup_is_lost = false;
     world.starving.clear();
     world.illnesses.cure();
+    super::repairs::cure(world);
     world.skews.clear();
     for disk in world.disks.values_mut() {
         disk.full = false;

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::bugs::{change, learners, precondition, restarts_after_a_write, rewritten, rolls_without_looking};
 use super::search::{rule_of, scenario};
 use super::story::{Act, acts, run_story, run_story_from};
-use super::{StatusBug, World, contents_bugs, illness, size_bugs, status};
+use super::{StatusBug, World, contents_bugs, illness, repairs, room, size_bugs, status};
 
 pub(crate) struct Scripted {
     pub(crate) rule: &'static str,
@@ -402,6 +402,27 @@ pub(crate) const SCRIPTED: &[Scripted] = &[
         planted: Planted::Planner(illness::prefers_the_slow_member),
         story: Story::Acts("create 3 3.6; settle; ill slow main-1; work 20; log-level Debug; work 40"),
         found: "to the slow member",
+    },
+    Scripted {
+        rule: "I-19 voters first",
+        what: "lets a learner keep the node of a voter",
+        planted: Planted::Planner(room::lets_learners_keep_their_nodes),
+        story: Story::Scenario("a-learner-gives-way-to-the-only-voter"),
+        found: "keep main-0 from its node",
+    },
+    Scripted {
+        rule: "I-20 crashes",
+        what: "replaces a member that an edit has crashed",
+        planted: Planted::Planner(repairs::ignores_the_settings),
+        story: Story::Acts("create 3 3.6; settle; crash flag on; delete-pod main-1; work 30"),
+        found: "replaces main-1",
+    },
+    Scripted {
+        rule: "I-20 crashes",
+        what: "replaces a successor that crashes, too",
+        planted: Planted::Planner(repairs::forgets_the_predecessor),
+        story: Story::Scenario("a-successor-that-crashes-as-a-voter-stays"),
+        found: "replaces main-3",
     },
     Scripted {
         rule: "judge",

@@ -30,6 +30,8 @@ const GIVEN_UP: u64 = 11;
 const LARGE: u64 = 17;
 /// In one of so many stories the Pods outlive their EtcdCluster.
 const ORPHANS: u64 = 19;
+/// In one of so many stories the nodes are full, and in one a member crashes for an unknown reason.
+const FULL_OR_CRASHING: u64 = 7;
 /// In one of so many stories the operators use their caches, and their watches lag and break.
 const CACHES: u64 = 3;
 /// The most acts of a story before it settles.
@@ -122,6 +124,7 @@ pub(crate) fn story(seed: u64) -> Vec<Act> {
         };
         acts.splice(at..at, orphans);
     }
+    add_full_nodes_or_crash(seed, &mut acts);
     if seed % CACHES == 1 {
         let random = &mut StdRng::seed_from_u64(!seed);
         let first = if acts.get(1) == Some(&Act::Settle) { 2 } else { 1 };
@@ -134,6 +137,27 @@ pub(crate) fn story(seed: u64) -> Vec<Act> {
     }
     acts.push(Act::Settle);
     acts
+}
+
+fn add_full_nodes_or_crash(seed: u64, acts: &mut Vec<Act>) {
+    let random = &mut StdRng::seed_from_u64(seed.rotate_left(32));
+    let member = |random: &mut StdRng| format!("main-{}", random.random_range(0..4));
+    let added = match seed % FULL_OR_CRASHING {
+        3 => vec![
+            Act::Capacity(random.random_range(1..3)),
+            Act::Replicas(*[3, 5, 7].choose(random).unwrap()),
+            Act::Work(random.random_range(1..20)),
+            Act::DeletePod(member(random)),
+        ],
+        5 => vec![Act::Crash("garble".to_owned(), member(random)), Act::Work(random.random_range(1..20))],
+        _ => Vec::new(),
+    };
+    let mut at = if acts.get(1) == Some(&Act::Settle) { 2 } else { 1 };
+    for act in added {
+        at = random.random_range(at..=acts.len());
+        acts.insert(at, act);
+        at += 1;
+    }
 }
 
 fn any_act(random: &mut StdRng, version: &'static str) -> Act {

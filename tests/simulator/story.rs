@@ -33,6 +33,12 @@ pub(crate) enum Act {
     Orphan,
     /// The same, and creates it again at once with the same spec and `Adopt`, as after a restore by Velero.
     Reapply,
+    /// Like `Reapply`, but the Pods are deleted with the EtcdCluster.
+    Recreate,
+    /// From now on a node takes at most this many Pods.
+    Capacity(usize),
+    /// An act of [`super::repairs`].
+    Crash(String, String),
     /// Sets `storage.existingVolumes`.
     ExistingVolumes(&'static str),
     /// Makes all databases this many MiB large, with this many more in free pages.
@@ -201,6 +207,9 @@ impl fmt::Display for Act {
             Self::Delete => formatter.write_str("delete"),
             Self::Orphan => formatter.write_str("orphan"),
             Self::Reapply => formatter.write_str("reapply"),
+            Self::Recreate => formatter.write_str("recreate"),
+            Self::Capacity(pods) => write!(formatter, "capacity {pods}"),
+            Self::Crash(verb, word) => write!(formatter, "crash {verb} {word}"),
             Self::ExistingVolumes(choice) => write!(formatter, "existing-volumes {choice}"),
             Self::Data(used, free) => write!(formatter, "data {used} {free}"),
             Self::Cramped => formatter.write_str("cramped"),
@@ -325,6 +334,9 @@ impl Act {
             "delete" => Self::Delete,
             "orphan" => Self::Orphan,
             "reapply" => Self::Reapply,
+            "recreate" => Self::Recreate,
+            "capacity" => Self::Capacity(number(1)?),
+            "crash" => Self::Crash(own(1)?, own(2)?),
             "existing-volumes" => Self::ExistingVolumes(one_of(1, &["Adopt", "Ignore"])?),
             "data" => Self::Data(number(1)? as u64, number(2)? as u64),
             "cramped" => Self::Cramped,
@@ -579,7 +591,10 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
         }
         Act::Delete => world.api.remove(&key("EtcdCluster", CLUSTER)),
         Act::Orphan => orphan(world),
-        Act::Reapply => reapply(world),
+        Act::Reapply => reapply(world, orphan),
+        Act::Recreate => reapply(world, |world| world.api.remove(&key("EtcdCluster", CLUSTER))),
+        Act::Capacity(pods) => world.capacity = Some(*pods),
+        Act::Crash(verb, word) => super::repairs::perform(world, verb, word),
         Act::ExistingVolumes(choice) => storage(world, "existingVolumes", choice),
         Act::Data(used, free) => data(world, used << 20, free << 20),
         Act::Cramped => world.sizes.is_cramped = true,
@@ -788,7 +803,7 @@ fn orphan(world: &mut World) {
 }
 
 /// The writes to the earlier EtcdCluster must stay.
-fn reapply(world: &mut World) {
+fn reapply(world: &mut World, delete: fn(&mut World)) {
     let Some(spec) = world
         .cluster()
         .filter(|_| !invariants::is_beyond_repair(world))
@@ -797,7 +812,7 @@ fn reapply(world: &mut World) {
         return;
     };
     world.witness.reapplied = world.cluster().map(|cluster| identity(cluster).1);
-    orphan(world);
+    delete(world);
     let now = world.clock();
     world.api.create(&key("EtcdCluster", CLUSTER), json!({"spec": spec, "metadata": {}}), &now);
     storage(world, "existingVolumes", "Adopt");
@@ -891,7 +906,7 @@ fn copy(world: &mut World, member: &str) {
 }
 
 /// Kills a member and changes its volume.
-fn harm(world: &mut World, member: &str, harm: impl FnOnce(&mut Disk, Option<&Disk>)) {
+pub(crate) fn harm(world: &mut World, member: &str, harm: impl FnOnce(&mut Disk, Option<&Disk>)) {
     let Some(claim) = world.api.get("PersistentVolumeClaim", member).map(|claim| identity(claim).1) else {
         return;
     };

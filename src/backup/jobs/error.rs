@@ -5,12 +5,12 @@ use std::error::Error;
 use quorate_client::connect::ConnectError;
 use quorate_client::reached::NoQuorum;
 
-use crate::bolt::Damage;
 use crate::encryption::OpenError;
 use crate::follow::FollowError;
 use crate::inspect::InvalidSnapshot;
 use crate::rebuild::RebuildError;
 use crate::store::StoreError;
+use quorate_etcd::bolt::Damage;
 
 #[derive(Debug, thiserror::Error)]
 pub enum JobError {

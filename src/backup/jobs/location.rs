@@ -7,7 +7,6 @@ use jiff::Timestamp;
 use tempfile::NamedTempFile;
 
 use super::error::{JobError, failure_of};
-use crate::bolt::Damage;
 use crate::catalog::Catalog;
 use crate::change_log::Piece;
 use crate::choose::{Choice, Refusal, Request, Target, choose_state};
@@ -18,6 +17,7 @@ use crate::recovery::decisive_unread;
 use crate::series::Series;
 use crate::store::{Local, Store, StoreError};
 use crate::timeline::Timeline;
+use quorate_etcd::bolt::Damage;
 
 /// Pause before the store is read again for a follower's next note, and how late that note may be.
 const NOTE_POLL_INTERVAL: Duration = Duration::from_secs(3);

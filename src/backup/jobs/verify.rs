@@ -11,9 +11,9 @@ use quorate_etcd::address::Address;
 use quorate_etcd::flags::SMALL_DATABASE;
 
 use super::source::{STATUS_DEADLINE, advertised_url};
-use crate::bolt::Damage;
 use crate::contents::KeySummary;
 use crate::inspect::Snapshot;
+use quorate_etcd::bolt::Damage;
 
 /// The comparison transfers the data a second time, so a larger snapshot is not compared.
 const MAX_COMPARED_BYTES: u64 = 2 << 30;

@@ -17,6 +17,7 @@ use quorate_api::{
 };
 use quorate_diagnosis::redact;
 use quorate_plan::names;
+use quorate_report::member_log;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use zip::ZipWriter;
@@ -129,7 +130,7 @@ impl Bundle {
             for previous in [false, true].into_iter().take(1 + usize::from(has_restarted)) {
                 let parameters =
                     LogParams { container: Some("etcd".to_owned()), previous, ..LogParams::default() };
-                self.add_log(host, pod, parameters, |line| Some(redact::log_line(line))).await?;
+                self.add_log(host, pod, parameters, |line| Some(member_log::redact(line))).await?;
             }
         }
         // Of a schedule's Pods, only those that store changes are read. The others may run `du` or `history`, whose output has keys.

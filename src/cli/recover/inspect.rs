@@ -17,7 +17,6 @@ use quorate_plan::restore::pods::CommandPodTemplate;
 use quorate_plan::restore::recovery::{Data, VolumeEvidence, Voter};
 
 use crate::connect::Host;
-use crate::problem::Problem;
 use crate::restore::pod::{CommandPod, member_pods, newest_member_pod, pod_phase, terminated_state};
 
 /// Exit code of a guard that does not know `inspect`.
@@ -79,15 +78,8 @@ impl Inspection<'_> {
         );
         let seconds = i64::try_from(self.patience.as_secs()).unwrap_or(i64::MAX).saturating_add(60);
         let inherited = Inherited::shared_by(&self.template.cluster.metadata, &claim.metadata);
-        let [small_pod, larger_pod] =
-            self.template.inspection_pod(member, node.as_deref(), seconds).map(|mut pod| {
-                inherited.add_untracked_metadata(&mut pod.metadata);
-                pod
-            });
-        let pod = match CommandPod::create(host, &small_pod).await {
-            Err(Problem::Forbidden(_)) => CommandPod::create(host, &larger_pod).await?,
-            created => created?,
-        };
+        let pods = self.template.inspection_pod(member, node.as_deref(), seconds);
+        let pod = CommandPod::create_smallest(host, pods, &inherited).await?;
         // Without a grace period, because a dead node confirms no deletion.
         pod.run(0, self.answer(&pod)).await
     }

@@ -8,6 +8,7 @@ use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams};
 use quorate_api::EtcdCluster;
 use quorate_plan::backup::observed::stuck;
+use quorate_plan::inheritance::Inherited;
 use quorate_plan::names;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
@@ -35,6 +36,22 @@ pub(crate) struct CommandPod<'a> {
 impl<'a> CommandPod<'a> {
     pub(crate) async fn create(host: &'a Host, pod: &Pod) -> Result<Self, Problem> {
         Ok(Self { host, name: host.create_pod(pod).await? })
+    }
+
+    /// Creates the first of two Pods that differ in their requests, or the second if a policy refuses that.
+    pub(crate) async fn create_smallest(
+        host: &'a Host,
+        pods: [Pod; 2],
+        inherited: &Inherited,
+    ) -> Result<Self, Problem> {
+        let [small_pod, larger_pod] = pods.map(|mut pod| {
+            inherited.add_untracked_metadata(&mut pod.metadata);
+            pod
+        });
+        match Self::create(host, &small_pod).await {
+            Err(Problem::Forbidden(_)) => Self::create(host, &larger_pod).await,
+            created => created,
+        }
     }
 
     /// Does the `work`, unless the user interrupts it. Then the Pod is deleted, with `grace_seconds` seconds to end.

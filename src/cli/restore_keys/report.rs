@@ -2,8 +2,8 @@
 
 use anyhow::Context as _;
 use etcd_client::Client;
-use quorate_backup::bolt::Damage;
 use quorate_backup::restore::{KeyState, restore};
+use quorate_etcd::bolt::Damage;
 use quorate_etcd::key::escaped;
 
 use crate::exit::Exit;

@@ -38,7 +38,7 @@ pub async fn compaction_hashes(
 }
 
 /// The revision of the last compaction, if it is above `revision`. The metrics have it too, but in a page of over 100 kB.
-async fn compaction_after(member: &Member, revision: i64) -> Result<Option<i64>, NotCompared> {
+pub(super) async fn compaction_after(member: &Member, revision: i64) -> Result<Option<i64>, NotCompared> {
     // A watch from a revision that still exists would make etcd read all changes since.
     if !is_compacted(member, revision).await? {
         return Ok(None);

@@ -1,15 +1,18 @@
 //! What exactly differs between members, for a user who must choose among them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use etcd_client::GetOptions;
 use quorate_etcd::MemberId;
-use quorate_etcd::hash::Participants;
+use quorate_etcd::hash::{DifferingKeys, Participants};
+use tokio::time::{Instant, timeout_at};
 
-use super::lists::{self, Account, Partial};
+use super::lists::{self, Item, Partial};
 use super::lockstep::{Lockstep, fresh_revision};
 use super::member::{Connected, Member, NotCompared, Record, ask_each};
 use super::revisions::{self, catch_up, has_diverged, read_common_revision};
+use super::stored;
 use crate::connect::Dialer;
 use crate::key_ranges::KeyRanges;
 
@@ -27,9 +30,8 @@ pub struct Differences<T> {
     pub has_more_keys: bool,
     /// Number of keys that changed too fast to be compared without a common revision.
     pub unsettled: usize,
-    /// The leases that only some voters have. Learners are not asked for leases or accounts.
-    pub leases: Result<Partial<i64>, NotCompared>,
-    pub accounts: Result<Partial<Account>, NotCompared>,
+    /// What only some voters have besides keys, by subject. Learners are not asked for that.
+    pub items: Vec<(&'static str, Result<Partial<Item>, NotCompared>)>,
 }
 
 /// Finds the differences below `prefix`, up to `limit` keys. Values may be large, so `keep` chooses what is kept of a record.
@@ -41,43 +43,89 @@ pub async fn find_differences<T>(
     keep: impl Fn(Record) -> T,
 ) -> Result<Differences<T>, NotCompared> {
     let members = &Connected::to(members, dialer).await?;
-    let mut diverged = revisions::compare_revisions(&members.voters).await?.differ();
-    for learner in &members.learners {
-        diverged = diverged || has_diverged(learner, &members.voters).await?;
+    let mut differences = Differences::of_revisions(members).await?;
+    let voters = &members.voters;
+    let lease = |(id, holders)| (Item::new("lease", format!("{id:016x}")), holders);
+    differences.items = vec![
+        ("users and roles", lists::compare_accounts(voters).await),
+        ("leases", lists::compare_leases(voters).await.map(|leases| leases.into_iter().map(lease).collect())),
+        ("member lists", lists::compare_member_lists(voters).await),
+        ("compactions", lists::compare_compactions(voters).await),
+        ("passwords and TTLs", stored::compare_stored(voters).await.map(|stored| stored.items())),
+    ];
+    differences.add_keys(members, prefix, limit, keep).await?;
+    Ok(differences)
+}
+
+/// The first `limit` keys that differ, or those that are found `within` this time.
+pub(crate) async fn find_differing_keys(
+    members: &Participants,
+    dialer: &Dialer,
+    limit: usize,
+    within: Duration,
+) -> Result<DifferingKeys, NotCompared> {
+    let end = Instant::now() + within;
+    let late = || NotCompared::because("the members were not read in time");
+    let members = &timeout_at(end, Connected::to(members, dialer)).await.map_err(|_| late())??;
+    let mut differences = timeout_at(end, Differences::of_revisions(members)).await.map_err(|_| late())??;
+    let search = timeout_at(end, differences.add_keys(members, b"", limit, |record| record.modified)).await;
+    if differences.keys.is_empty() {
+        search.map_err(|_| late())??;
     }
-    apply_log(members).await?;
-    let mut differences = Differences {
-        revisions: ask_each(&members.all(), Member::local_revision).await?,
-        diverged,
-        keys: BTreeMap::new(),
-        has_more_keys: false,
-        unsettled: 0,
-        leases: lists::compare_leases(&members.voters).await,
-        accounts: lists::compare_accounts(&members.voters).await,
-    };
-    let revision = if diverged { None } else { Some(fresh_revision(members).await?) };
-    let mut pages = Lockstep::new(members, KeyRanges::of(prefix), revision);
-    while let Some(keys) = pages.next_differences().await? {
-        for (key, records) in keys {
-            match if diverged {
-                recheck_key(members, &key, records).await?
-            } else {
-                KeyVerdict::Differs(records)
-            } {
-                KeyVerdict::Equal => {}
-                KeyVerdict::Changing => differences.unsettled += 1,
-                KeyVerdict::Differs(_) if differences.keys.len() == limit => {
-                    return Ok(Differences { has_more_keys: true, ..differences });
-                }
-                KeyVerdict::Differs(records) => {
-                    differences
-                        .keys
-                        .insert(key, records.into_iter().map(|(id, record)| (id, keep(record))).collect());
+    Ok(differences.keys)
+}
+
+impl<T> Differences<T> {
+    async fn of_revisions(members: &Connected) -> Result<Self, NotCompared> {
+        let mut diverged = revisions::compare_revisions(&members.voters).await?.differ();
+        for learner in &members.learners {
+            diverged = diverged || has_diverged(learner, &members.voters).await?;
+        }
+        apply_log(members).await?;
+        Ok(Self {
+            revisions: ask_each(&members.all(), Member::local_revision).await?,
+            diverged,
+            keys: BTreeMap::new(),
+            has_more_keys: false,
+            unsettled: 0,
+            items: Vec::new(),
+        })
+    }
+
+    async fn add_keys(
+        &mut self,
+        members: &Connected,
+        prefix: &[u8],
+        limit: usize,
+        keep: impl Fn(Record) -> T,
+    ) -> Result<(), NotCompared> {
+        let revision = if self.diverged { None } else { Some(fresh_revision(members).await?) };
+        let mut pages = Lockstep::new(members, KeyRanges::of(prefix), revision);
+        while let Some(keys) = pages.next_differences().await? {
+            for (key, records) in keys {
+                let verdict = if self.diverged {
+                    recheck_key(members, &key, records).await?
+                } else {
+                    KeyVerdict::Differs(records)
+                };
+                match verdict {
+                    KeyVerdict::Equal => {}
+                    KeyVerdict::Changing => self.unsettled += 1,
+                    KeyVerdict::Differs(_) if self.keys.len() == limit => {
+                        self.has_more_keys = true;
+                        return Ok(());
+                    }
+                    KeyVerdict::Differs(records) => {
+                        self.keys.insert(
+                            key,
+                            records.into_iter().map(|(id, record)| (id, keep(record))).collect(),
+                        );
+                    }
                 }
             }
         }
+        Ok(())
     }
-    Ok(differences)
 }
 
 enum KeyVerdict {

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use etcd_client::{Client, Error, GetOptions, GetResponse, KeyValue, ResponseHeader, StatusResponse};
+use etcd_client::{
+    Client, Error, GetOptions, GetResponse, KeyValue, ResponseHeader, SnapshotStreaming, StatusResponse,
+};
 use futures::future::join_all;
 use quorate_etcd::MemberId;
 use quorate_etcd::error::is_from_server;
@@ -37,11 +39,12 @@ impl NotCompared {
     }
 
     /// Classifies a member's error. The transport's messages vary from one attempt to the next, so they are left out.
-    fn of(member: MemberId, error: &Error) -> Self {
+    pub(super) fn of(member: MemberId, error: &Error) -> Self {
         let kind = classify(error);
         let message = error_message(error);
         let cause = match kind {
             Some(EtcdError::ResponseTooLarge) => "sends an answer that is too large".to_owned(),
+            Some(EtcdError::Undecodable) => "sends an answer that cannot be decoded".to_owned(),
             Some(EtcdError::Certificate | EtcdError::NoCommonAlgorithm) => {
                 "fails the TLS handshake".to_owned()
             }
@@ -51,6 +54,11 @@ impl NotCompared {
             _ => "cannot be reached".to_owned(),
         };
         Self { member: Some(member), cause, kind }
+    }
+
+    /// The member whose answer cannot be decoded, if that is the cause.
+    pub(super) fn undecodable_member(&self) -> Option<MemberId> {
+        if self.kind == Some(EtcdError::Undecodable) { self.member } else { None }
     }
 
     /// The cause, with the caller's name for the member.
@@ -120,6 +128,14 @@ impl Connected {
         let is_large = members.values().any(|(member, _)| member.is_large);
         let page_keys = members.values().map(|(member, _)| member.page_keys).min().unwrap_or(1);
         Ok(Self { voters, learners, is_large, page_keys })
+    }
+
+    /// All members but one; `None` if no voter would be left.
+    pub(super) fn without(&self, id: MemberId) -> Option<Self> {
+        let others =
+            |members: &[Member]| members.iter().filter(|member| member.id != id).cloned().collect::<Vec<_>>();
+        let voters = others(&self.voters);
+        (!voters.is_empty()).then(|| Self { voters, learners: others(&self.learners), ..*self })
     }
 
     pub(super) fn all(&self) -> Vec<Member> {
@@ -207,6 +223,11 @@ impl Member {
     async fn revision_by(&self, options: GetOptions) -> Result<i64, NotCompared> {
         let answer = self.range(&[0], options.with_count_only(), MAX_KEY_BYTES).await?;
         Ok(answer.header().map_or(0, ResponseHeader::revision))
+    }
+
+    /// Begins a snapshot. The caller sets the deadline.
+    pub(super) async fn snapshot(&self) -> Result<SnapshotStreaming, Error> {
+        self.client.maintenance_client().snapshot().await
     }
 
     pub(super) async fn status(&self) -> Result<StatusResponse, NotCompared> {

@@ -11,14 +11,16 @@ mod lists;
 mod lockstep;
 mod member;
 mod revisions;
+mod stored;
 
 use quorate_etcd::hash::{Compared, Depth, Hashes, Participants, Subject};
 use quorate_etcd::progress::Progress;
 
 pub use self::compactions::compaction_hashes;
+pub(crate) use self::differences::find_differing_keys;
 pub use self::differences::{Differences, find_differences};
 use self::groups::Groups;
-pub use self::lists::{Account, Partial};
+pub use self::lists::{Item, Partial};
 pub(crate) use self::lockstep::Lockstep;
 pub(crate) use self::member::Connected;
 pub use self::member::{NotCompared, Record};
@@ -40,13 +42,33 @@ pub async fn compare(
     if revisions.differs() || depth == Depth::Revisions {
         return Ok(revisions);
     }
-    let lists = compare_lists(&members).await;
+    let lists = compare_lists(&members, depth).await;
     if lists.as_ref().is_ok_and(Compared::differs) || depth == Depth::Lists {
         return lists;
     }
     // Lists that are forbidden to this user must not hide keys that differ.
-    let keys = keys::compare_all_keys(&members, progress).await?.into_compared(Subject::Keys);
+    let keys = compare_decodable_keys(&members, progress).await?.into_compared(Subject::Keys);
     if keys.differs() { Ok(keys) } else { lists.and(Ok(keys)) }
+}
+
+/// etcd 3.7 passes a damaged record on as it is. A member whose keys twice cannot be decoded differs from those whose keys can.
+async fn compare_decodable_keys(members: &Connected, progress: &Progress) -> Result<Groups, NotCompared> {
+    let error = match keys::compare_all_keys(members, progress).await {
+        Err(error) => error,
+        groups => return groups,
+    };
+    let Some((damaged, others)) = error.undecodable_member().and_then(|id| Some((id, members.without(id)?)))
+    else {
+        return Err(error);
+    };
+    let again = keys::compare_all_keys(members, progress).await;
+    if again.as_ref().err() != Some(&error) {
+        return again;
+    }
+    let Groups(of_others) = keys::compare_all_keys(&others, &Progress::default()).await?;
+    let mut groups = Groups::of(&members.all());
+    groups.split(|id| (id == damaged, of_others.get(&id)));
+    Ok(groups)
 }
 
 /// Compares only the keys, which needs no permission but to read them. All members must have `revision`.
@@ -58,7 +80,7 @@ pub(crate) async fn compare_keys(
     Ok(keys::read_in_lockstep(members, Some(revision), progress).await?.into_compared(Subject::Keys).hashes)
 }
 
-async fn compare_lists(members: &Connected) -> Result<Compared, NotCompared> {
+async fn compare_lists(members: &Connected, depth: Depth) -> Result<Compared, NotCompared> {
     let mut groups = Groups::of(&members.voters);
     let leases = match lists::compare_leases(&members.voters).await {
         // Leases are skipped if no voter can list them. Otherwise every comparison would fail, and the cluster would never get a new
@@ -80,5 +102,30 @@ async fn compare_lists(members: &Connected) -> Result<Compared, NotCompared> {
     for holders in lists::compare_accounts(&members.voters).await?.values() {
         groups.split(|id| holders.contains(&id));
     }
-    Ok(groups.into_compared(Subject::Users))
+    if groups.differ() {
+        return Ok(groups.into_compared(Subject::Users));
+    }
+    for holders in lists::compare_member_lists(&members.voters).await?.values() {
+        groups.split(|id| holders.contains(&id));
+    }
+    if groups.differ() {
+        return Ok(groups.into_compared(Subject::Members));
+    }
+    for holders in lists::compare_compactions(&members.voters).await?.values() {
+        groups.split(|id| holders.contains(&id));
+    }
+    if groups.differ() {
+        return Ok(groups.into_compared(Subject::Revisions));
+    }
+    // A large database is transferred only in a round that reads all its keys anyway.
+    let stored = if depth == Depth::Keys || !members.is_large {
+        stored::compare_stored(&members.voters).await?
+    } else {
+        stored::Differing::default()
+    };
+    for values in stored.0.values() {
+        groups.split(|id| values.get(&id));
+    }
+    let is_of_leases = matches!(stored.0.keys().next(), Some(stored::Key::Lease(_)));
+    Ok(groups.into_compared(if is_of_leases { Subject::Leases } else { Subject::Users }))
 }

@@ -44,6 +44,7 @@ impl Denial {
             | EtcdError::TooManyOperations
             | EtcdError::RequestTooLarge
             | EtcdError::ResponseTooLarge
+            | EtcdError::Undecodable
             | EtcdError::TimedOut => None,
         }
     }

@@ -104,7 +104,7 @@ impl Sample for ClusterSample {
         ),
         (
             "cluster_repairs_total",
-            "Repairs of failed members, by cause: DataDiffer, DataUnusable, VolumeLost, MemberDown or MemberSlow. A restart of the operator does not reset it.",
+            "Repairs of failed members, by cause: DataDiffer, DataUnusable, VolumeLost, MemberCrashed, MemberDown or MemberSlow. A restart of the operator does not reset it.",
             |sample| {
                 // Prometheus sees no increase in a series that begins with 1, so each begins with 0.
                 let of = |cause: String| {

@@ -186,11 +186,12 @@ fn is_harmless(step: &Step, observed: &Observed) -> bool {
         Step::Resign { .. } => true,
         // All other members have answered.
         Step::Restart(pod) => observed.members.vitals.is_slow(&pod.name),
-        Step::DeletePod(_)
-        | Step::Drain { .. }
-        | Step::Defragment(_)
-        | Step::Stop(_)
-        | Step::DeleteVolume(..) => false,
+        // No member runs in a Pod without a node.
+        Step::DeletePod(pod) => {
+            observed.pods.get(&pod.name).is_some_and(|pod| pod.node.is_none())
+                && observed.record.joining.contains(&pod.name)
+        }
+        Step::Drain { .. } | Step::Defragment(_) | Step::Stop(_) | Step::DeleteVolume(..) => false,
     }
 }
 

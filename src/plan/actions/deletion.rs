@@ -20,6 +20,8 @@ pub(crate) enum PodDeletion<'a> {
         "its etcd defragments at every start, and the volume lacks the space for that; in the new Pod it does not"
     )]
     NoSpaceToDefragment,
+    #[error("it does not vote, and the voter {0} needs a node first")]
+    GivesWay(&'a str),
     #[error("its volume is adopted, and the new Pod starts on its data")]
     Adopted,
     #[error("its member leaves the cluster, and first ends its clients' connections")]
@@ -43,8 +45,8 @@ pub(crate) enum PodDeletion<'a> {
 
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum VolumeDeletion {
-    #[error("it was never bound, and the spec has another storage class now")]
-    WrongClass,
+    #[error("it was never bound, and the spec has another storage class, size or access mode now")]
+    WrongRequest,
     #[error("its member has left the cluster, and the time for which it was kept has passed")]
     Expired,
     #[error("its member never voted")]

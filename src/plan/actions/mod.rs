@@ -118,7 +118,7 @@ impl DerefMut for Draft {
 }
 
 /// The new status of an EtcdMemberReplacement. It is written only if the object still has this resourceVersion.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct StatusUpdate {
     /// Name of the EtcdMemberReplacement.
     pub name: String,

@@ -6,6 +6,7 @@ use quorate_api::repair::{Repair, RepairCause};
 use quorate_api::replacement::{Phase, ReplacementVolume};
 use quorate_etcd::MemberId;
 
+use super::crashes::{RELAPSE_PERIOD, has_healthy_twin, repeated_crash};
 use super::defragmentation::may_be_defragmenting;
 use super::illness::SlowMember;
 use super::owned::{is_ours, is_usable};
@@ -20,6 +21,8 @@ use crate::observed::{Inputs, Observed};
 
 /// Used if `spec.repair.unhealthyAfter` is invalid.
 const FALLBACK_UNHEALTHY_AFTER: SignedDuration = SignedDuration::from_mins(10);
+/// A member that keeps crashing is replaced when it has been down for this time, or for `spec.repair.unhealthyAfter` if that is shorter.
+const CRASHING_AFTER: SignedDuration = SignedDuration::from_mins(1);
 /// Time for which `maxPerHour` counts the repairs of members that were only down.
 const REPAIR_COUNT_PERIOD: SignedDuration = SignedDuration::from_hours(1);
 
@@ -42,10 +45,7 @@ pub(crate) fn is_urgent(roster: &Roster, replacement: &Replacement) -> bool {
 
 /// Whether a repair counts for `maxPerHour`.
 pub(crate) fn counts_toward_hourly_limit(observed: &Observed, replacement: &Replacement) -> bool {
-    let is_slow = replacement
-        .repair
-        .as_ref()
-        .is_some_and(|repair| RepairCause::parse(&repair.cause) == Some(RepairCause::MemberSlow));
+    let is_slow = replacement.repair_cause() == Some(RepairCause::MemberSlow);
     (replacement.cause == ReplacementCause::Down || is_slow)
         && observed.now.duration_since(replacement.created) < REPAIR_COUNT_PERIOD
 }
@@ -54,6 +54,24 @@ pub(crate) fn counts_toward_hourly_limit(observed: &Observed, replacement: &Repl
 pub fn has_been_down_too_long(inputs: Inputs, name: &str) -> bool {
     let observed = inputs.observed;
     down_too_long_since(inputs, name, observed.pods.get(name)).is_some()
+}
+
+/// Whether a voter with a ready Pod alone has not served for too long, and nothing explains that: a certificate, its speed, or maintenance.
+pub fn may_be_closed_to_clients(inputs: Inputs, name: &str) -> bool {
+    let observed = inputs.observed;
+    let is_ready = |pod: &MemberPod| pod.ready && !pod.deleting && !may_be_defragmenting(observed, name, pod);
+    observed.pods.get(name).is_some_and(is_ready)
+        && !observed.serves(name)
+        && !observed.record.joining.contains(name)
+        && !observed.members.tls_failures.contains_key(name)
+        && !observed.members.vitals.is_slow(name)
+        && observed.comparison.hashing.as_deref() != Some(name)
+        && observed
+            .record
+            .members
+            .keys()
+            .all(|other| other == name || observed.serves(other) || observed.record.joining.contains(other))
+        && has_been_down_too_long(inputs, name)
 }
 
 /// Whether a member still needs the requested repair. If the new member was to join first, the old one may have failed
@@ -83,10 +101,11 @@ pub(crate) fn diagnose_member<'a>(inputs: Inputs, member: &'a Member<'a>) -> Opt
     let diagnosis = |cause, volume, why| Some(Diagnosis { member, cause, volume, why });
     let name = &member.name;
     let volume = observed.volumes.get(name);
-    let usable = volume.is_some_and(|volume| is_usable(desired, volume));
-    let if_usable = |wanted| if usable { wanted } else { ReplacementVolume::New };
+    let is_reusable =
+        volume.is_some_and(|volume| is_usable(desired, volume)) && !was_damaged_lately(observed, name);
+    let if_reusable = |wanted| if is_reusable { wanted } else { ReplacementVolume::New };
     if let Some(why) = divergence_symptom(observed, member) {
-        return diagnosis(ReplacementCause::BadData, if_usable(ReplacementVolume::Keep), why);
+        return diagnosis(ReplacementCause::BadData, if_reusable(ReplacementVolume::Keep), why);
     }
     if member.healthy {
         let is_volume_deleting = volume.is_some_and(|volume| volume.deleting);
@@ -125,13 +144,35 @@ pub(crate) fn diagnose_member<'a>(inputs: Inputs, member: &'a Member<'a>) -> Opt
         None | Some(_) => {}
     }
     if let Some((volume, why)) = member.replaceable_failure() {
-        return diagnosis(ReplacementCause::BadData, if_usable(volume), Symptom::Failed(why));
+        return diagnosis(ReplacementCause::BadData, if_reusable(volume), Symptom::Failed(why));
     }
     let since = down_too_long_since(inputs, name, member.pod)?;
+    if let Some(pod) = member.pod
+        && let Some(report) = repeated_crash(observed, pod)
+        && has_healthy_twin(observed, pod)
+    {
+        return diagnosis(
+            ReplacementCause::Down,
+            ReplacementVolume::New,
+            Symptom::Crashes(report.short_sentence()),
+        );
+    }
     if !member.is_down() || !is_merely_down(observed, member) {
         return None;
     }
     diagnosis(ReplacementCause::Down, ReplacementVolume::New, Symptom::DownSince(since))
+}
+
+/// Whether a member's volume was wiped for bad data within a day. Then its disk is not trusted again.
+fn was_damaged_lately(observed: &Observed, name: &str) -> bool {
+    observed.objects.replacements.iter().any(|replacement| {
+        let status = &replacement.status;
+        replacement.cause == ReplacementCause::BadData
+            && replacement.phase() == Phase::Complete
+            && status.volume == Some(ReplacementVolume::Keep)
+            && status.member.as_deref() == Some(name)
+            && observed.now.duration_since(replacement.created) < RELAPSE_PERIOD
+    })
 }
 
 /// Since when a member has been down, if that is longer than the spec allows.
@@ -142,6 +183,11 @@ fn down_too_long_since(inputs: Inputs, name: &str, pod: Option<&MemberPod>) -> O
     let pod_created = pod.filter(|pod| !pod.deleting).and_then(|pod| pod.created);
     let since = pod_created.map_or(since, |pod_created| since.max(pod_created));
     let limit = duration_or(&desired.spec.repair.unhealthy_after, FALLBACK_UNHEALTHY_AFTER);
+    let limit = if pod.and_then(|pod| repeated_crash(observed, pod)).is_some() {
+        limit.min(CRASHING_AFTER)
+    } else {
+        limit
+    };
     (observed.now.duration_since(since) >= limit).then_some(since)
 }
 
@@ -195,7 +241,8 @@ fn is_merely_down(observed: &Observed, member: &Member) -> bool {
     let has_reported_error = pod.failure().is_some() && pod.ended_recently;
     !has_reported_error
         && !may_be_defragmenting(observed, &member.name, pod)
-        && pod.waiting.as_deref().is_none_or(|waiting| !waiting.contains("Image"))
+        && pod.lacks_image().is_none()
+        && !pod.lacks_guard
 }
 
 /// Why a member should be replaced. A `&str` is the name of the member's volume.
@@ -206,6 +253,9 @@ pub(crate) enum Symptom<'a> {
     /// What the guard or etcd has reported.
     #[error("{0}")]
     Failed(String),
+    /// How the member last ended.
+    #[error("it keeps crashing: {0}")]
+    Crashes(String),
     #[error("its volume {0} is gone")]
     VolumeGone(&'a str),
     #[error("the volume {0} belongs to another owner")]
@@ -233,6 +283,7 @@ impl Diagnosis<'_> {
             Symptom::VolumeGone(_) | Symptom::VolumeForeign(_) | Symptom::VolumeDeleting(_) => {
                 (!self.member.healthy).then_some(RepairCause::VolumeLost)
             }
+            Symptom::Crashes(_) => Some(RepairCause::MemberCrashed),
             Symptom::DownSince(_) => Some(RepairCause::MemberDown),
             Symptom::SlowSince(_) => Some(RepairCause::MemberSlow),
             Symptom::StorageEdited(_) | Symptom::Node(_) | Symptom::SharesPlace(_) => None,

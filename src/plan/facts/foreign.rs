@@ -17,10 +17,10 @@ pub(crate) fn listed_foreign_members(roster: &Roster) -> Vec<ForeignMember> {
 
 /// The foreign members while no member reads with quorum: those in the only member's own list, or else the recorded ones. Adding a
 /// foreign member may have cost the quorum before it was recorded.
-pub(crate) fn without_quorum(Inputs { desired, observed }: Inputs) -> Vec<ForeignMember> {
-    let is_foreign = |entry: &&ListedMember| {
-        desired.member_of(&entry.peer_urls).is_none() && !desired.is_guest(&entry.peer_urls)
-    };
+pub(crate) fn without_quorum(inputs: Inputs) -> Vec<ForeignMember> {
+    let Inputs { desired, observed } = inputs;
+    let is_foreign =
+        |entry: &&ListedMember| inputs.member_of(entry).is_none() && !desired.is_guest(&entry.peer_urls);
     let listed_foreign = for_status(observed.guests.without_quorum.iter().filter(is_foreign));
     if listed_foreign.is_empty() { observed.record.foreign.clone() } else { listed_foreign }
 }

@@ -23,8 +23,6 @@ use crate::observed::{Inputs, Observed};
 /// A learner that lacks fewer entries than this has caught up, because the rest arrives within milliseconds. (etcd
 /// itself promotes a learner with 90 % of the leader's log, which may still lack a million entries.)
 const MAX_LEARNER_LAG: u64 = 1_000;
-/// Maximum length of etcd's error in a message.
-const MAX_ERROR_LENGTH: usize = 300;
 
 /// The members in etcd's member list, grouped by their role.
 pub(crate) struct Roster<'a> {
@@ -45,6 +43,7 @@ pub(crate) struct Roster<'a> {
 }
 
 /// A member of the list.
+#[expect(clippy::struct_excessive_bools, reason = "properties that do not depend on each other")]
 pub(crate) struct Member<'a> {
     pub(crate) name: String,
     pub(crate) serial: i32,
@@ -59,6 +58,8 @@ pub(crate) struct Member<'a> {
     /// Whether a dispute has decided that the member's data are wrong.
     pub(crate) discarded: bool,
     pub(crate) unhealthy_since: Option<Timestamp>,
+    /// Whether its client port has long failed, although the operator reaches its Pod.
+    is_closed_to_clients: bool,
 }
 
 /// A member of the list that matches `spec.handover.peers`.
@@ -205,12 +206,10 @@ impl<'a> Roster<'a> {
 
     /// Names and peer URLs of all members and guests. A guest is named by its ID, because it may have a member's name or none.
     pub(crate) fn peer_urls(&self) -> BTreeSet<(String, String)> {
-        let desired = self.inputs.desired;
         let known = self.listed.iter().filter(|entry| !self.unknown_ids.contains(&entry.id));
         known
             .flat_map(|entry| {
-                let name =
-                    desired.member_of(&entry.peer_urls).unwrap_or_else(|| format!("guest-{}", entry.id));
+                let name = self.inputs.member_of(entry).unwrap_or_else(|| format!("guest-{}", entry.id));
                 entry.peer_urls.iter().map(move |url| (name.clone(), url.clone()))
             })
             .collect()
@@ -220,7 +219,7 @@ impl<'a> Roster<'a> {
 impl<'a> Member<'a> {
     fn of(inputs: Inputs<'a>, cluster: ClusterId, entry: &ListedMember) -> Option<Self> {
         let Inputs { desired, observed } = inputs;
-        let name = desired.member_of(&entry.peer_urls)?;
+        let name = inputs.member_of(entry)?;
         let serial = names::serial(&desired.name, &name)?;
         let answer = observed
             .survey
@@ -238,6 +237,7 @@ impl<'a> Member<'a> {
             recorded: observed.record.members.get(&name) == Some(&entry.id),
             discarded: observed.record.is_discarded(entry.id),
             unhealthy_since: observed.record.unhealthy_since.get(&name).copied(),
+            is_closed_to_clients: observed.inquiries.closed_to_clients.contains(&name),
             name,
         })
     }
@@ -250,7 +250,7 @@ impl<'a> Member<'a> {
     /// Whether the member is also down according to its Pod. A member that only the operator cannot reach does not
     /// count as down.
     pub(crate) fn is_down(&self) -> bool {
-        !self.healthy && self.pod.is_none_or(|pod| !pod.ready || pod.deleting)
+        !self.healthy && (self.is_closed_to_clients || self.pod.is_none_or(|pod| !pod.ready || pod.deleting))
     }
 
     /// The failure that the guard or etcd has reported, if a replacement remedies it: whether the volume can be kept, and a message.
@@ -262,9 +262,8 @@ impl<'a> Member<'a> {
             Remedy::Replace => ReplacementVolume::New,
             Remedy::Wait | Remedy::Ask => return None,
         };
-        let sentence = pod.last_exit.as_ref().map_or_default(GuardReport::sentence);
-        let short: String = sentence.trim_end_matches('.').chars().take(MAX_ERROR_LENGTH).collect();
-        Some((volume, format!("{}: {short}", failure.name())))
+        let sentence = pod.last_exit.as_ref().map_or_default(GuardReport::short_sentence);
+        Some((volume, format!("{}: {sentence}", failure.name())))
     }
 
     /// Whether the member's data are known to be unusable, while its volume works.
@@ -292,6 +291,11 @@ impl<'a> Member<'a> {
         }
         // A Pod that is being deleted may still be that of the previous member on the same volume.
         let pod = self.pod.filter(|pod| !pod.deleting)?;
+        // The learner may have got a voter's node, and has given way (I-19). No new node helps it then.
+        let is_tied = volume.bound && volume.incarnation == 0 && (volume.started || volume.was_placed);
+        if is_tied && pod.unschedulable.is_some() && !pod.may_wait {
+            return Some(LearnerRemovalCause::NoNodeAtVolume);
+        }
         pod.fatal_failure()
             .and(pod.last_exit.as_ref())
             .map(|report| LearnerRemovalCause::Failed(report.sentence()))
@@ -316,6 +320,8 @@ pub(crate) enum LearnerRemovalCause {
     /// What the guard or etcd has reported.
     #[error("{0}")]
     Failed(String),
+    #[error("it has found no node at its volume, and the next one gets a volume where there is room")]
+    NoNodeAtVolume,
     #[error("it did not catch up in time")]
     TooSlow,
     #[error("its volume or node was requested for a replacement that is over")]

@@ -4,6 +4,7 @@ use quorate_etcd::MemberId;
 use quorate_etcd::survey::Answer;
 use quorate_etcd::version::Minor;
 
+use super::crashes::crash_of_learner;
 use super::owned::is_ours;
 use super::replacement::{
     How, RunningReplacement, awaits_next_incarnation, find_named_member, is_for_running_replacement,
@@ -53,7 +54,8 @@ impl<'a> Joiners<'a> {
         let mut names = Vec::new();
         let mut unwanted = Vec::new();
         for learner in &roster.learners {
-            match learner.why_it_never_votes() {
+            let crash = || Some(LearnerRemovalCause::Failed(crash_of_learner(roster, learner)?.sentence()));
+            match learner.why_it_never_votes().or_else(crash) {
                 Some(why) => unwanted.push((learner, why)),
                 None if is_replaced(&learner.name) => {
                     unwanted.push((learner, LearnerRemovalCause::TooSlow));

@@ -12,6 +12,7 @@ use quorate_api::access::Gateway;
 use quorate_api::backup::StartFrom;
 use quorate_api::cluster::{PodTemplateSpec, PullPolicy, TlsSecrets};
 use quorate_api::duration::parse_duration;
+use quorate_etcd::flags::VOLUME_DIR;
 use quorate_etcd::flags::{
     CLIENT_PORT, Flags, GATEWAY_PORT, GC_PERCENT, InitialState, METRICS_PORT, PEER_PORT, REVOCATION_LIST,
     SMALL_DATABASE, TLS_DIR, add_gateway_port, log_limits, progress_interval, url,
@@ -268,7 +269,7 @@ fn etcd_command(desired: &Desired, member: &PodIdentity, memory_bytes: Option<u6
 fn etcd_container(desired: &Desired, member: &PodIdentity) -> Container {
     // The limits of the log are not part of the template: they depend on the member's volume, and the hashes on running Pods lack them.
     let memory_bytes = if member.is_template { None } else { desired.limits().memory_bytes };
-    let mut mounts = vec![guard::state_mount(), volume_mount("data", "/var/lib/etcd")];
+    let mut mounts = vec![guard::state_mount(), volume_mount("data", VOLUME_DIR)];
     if desired.tls() {
         mounts.push(read_only_mount("tls", TLS_DIR));
     }

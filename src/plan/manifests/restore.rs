@@ -5,6 +5,7 @@
 use k8s_openapi::api::core::v1::{Container, EnvVar, Volume, VolumeMount};
 use quorate_api::backup::{BackupStore, StartFrom};
 use quorate_api::quantity::parse_bytes;
+use quorate_etcd::flags::VOLUME_DIR;
 use quorate_report::backup::fetched::{AWAIT_REVISION_VARIABLE, REPORT_VARIABLE};
 use serde_json::Value;
 
@@ -105,14 +106,14 @@ fn add_fetch_container(pod: &mut PodManifest, desired: &Desired, from: &StartFro
     command.push(BACKUP_PATH.to_owned());
     command.extend(fetch_flags(desired, from, from.file.as_ref().filter(|file| !is_in_path(file))));
     // The downloaded snapshot may be kept in TMPDIR while the new one is written, so that must be on the member's volume.
-    variables.extend([variable("TMPDIR", "/var/lib/etcd"), fetch_report()]);
+    variables.extend([variable("TMPDIR", VOLUME_DIR), fetch_report()]);
     let container = Container {
         args: Some(literal(&command)),
         env: Some(variables),
         resources: Some(
             non_empty(&desired.spec.resources).unwrap_or_else(|| resource_requirements(&SMALL_REQUESTS, &[])),
         ),
-        volume_mounts: Some([volume_mount("data", "/var/lib/etcd")].into_iter().chain(mounts).collect()),
+        volume_mounts: Some([volume_mount("data", VOLUME_DIR)].into_iter().chain(mounts).collect()),
         ..restricted_container(CONTAINER, &desired.installation.image)
     };
     pod.spec.init_containers.get_or_insert_default().push(container);

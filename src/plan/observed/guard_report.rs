@@ -6,6 +6,8 @@ use serde::Deserialize;
 
 /// The kubelet's reason for a container that ran out of memory.
 pub(crate) const OUT_OF_MEMORY: &str = "OOMKilled";
+/// Maximum length of etcd's error within another message.
+const MAX_ERROR_LENGTH: usize = 300;
 
 /// The guard's termination message.
 #[derive(Clone, Debug, PartialEq, Deserialize, Default)]
@@ -65,6 +67,11 @@ impl GuardReport {
     fn parse(message: &str) -> Self {
         let lines = || message.lines().map(str::to_owned).collect();
         serde_json::from_str(message).unwrap_or_else(|_| Self { lines: lines(), ..Self::default() })
+    }
+
+    /// [`Self::sentence`] as a part of another message.
+    pub fn short_sentence(&self) -> String {
+        self.sentence().trim_end_matches('.').chars().take(MAX_ERROR_LENGTH).collect()
     }
 
     /// How the container ended, as text for users.

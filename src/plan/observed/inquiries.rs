@@ -26,6 +26,9 @@ pub struct Inquiries {
     pub matches_no_node: Option<bool>,
     /// The members whose kubelets are silent. Asked if a member would be replaced because it has been down for too long.
     pub silent_nodes: Option<SilentNodes>,
+    /// Voters that report to the operator that they are ready, but have not served it for too long. A damaged index or auth record
+    /// does that. Asked if such a voter's Pod is ready.
+    pub closed_to_clients: BTreeSet<String>,
     /// A member that refuses its peers because their addresses are translated on the way. Its log is read while it does not serve.
     pub translated: Option<Translated>,
 }

@@ -128,6 +128,8 @@ pub struct MemberPod {
     pub running_since: Option<jiff::Timestamp>,
     /// Whether the etcd container has ever run.
     pub ran: bool,
+    /// How often the kubelet has restarted the etcd container.
+    pub restarts: i32,
     /// Tolerations of the Pod: those of the spec, and those that admission has added.
     pub tolerations: Vec<Toleration>,
     /// The scheduler's message, if it finds no node.
@@ -146,6 +148,8 @@ pub struct MemberPod {
     pub lacks_guard: bool,
     /// Whether the etcd container has ended within the last six minutes.
     pub ended_recently: bool,
+    /// Whether the etcd container ran for less than ten minutes before its last end. `restarts` also counts ends of long ago.
+    pub last_run_was_short: bool,
     /// Hash of the backup from which its member starts ([`names::START_FROM`]).
     pub starts_from: Option<String>,
     /// Why the backup to start from could not be brought to the volume.
@@ -222,7 +226,12 @@ impl MemberPod {
 
     /// Why etcd last ended, if it ended by itself and is not ready again.
     pub fn failure(&self) -> Option<Failure> {
-        let report = self.unresolved_exit()?;
+        self.unresolved_exit().and_then(|_| self.last_failure())
+    }
+
+    /// Why etcd last ended by itself, even if it is ready again.
+    pub(crate) fn last_failure(&self) -> Option<Failure> {
+        let report = self.last_exit.as_ref()?;
         Failure::of(&Exit {
             exit: report.exit,
             signal: report.signal,

@@ -13,6 +13,11 @@ use super::record::Record;
 use crate::desired::Desired;
 use crate::names;
 
+/// Time within which a provisioner creates a volume for the node that the scheduler has chosen.
+pub(crate) const PROVISIONING_GRACE_PERIOD: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+/// The scheduler's annotation with the node for which a volume is provisioned.
+const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+
 /// A PersistentVolumeClaim with the name of a member.
 #[expect(clippy::struct_excessive_bools, reason = "properties that do not depend on each other")]
 #[derive(Clone, Debug, PartialEq)]
@@ -26,6 +31,8 @@ pub struct Volume {
     pub bound: bool,
     /// Whether it is bound to a PersistentVolume that was not provisioned for it, and so may contain other data.
     pub preexisting: bool,
+    /// Whether it was provisioned for the node that the scheduler had chosen for its first Pod.
+    pub was_placed: bool,
     pub deleting: bool,
     pub storage_class: Option<String>,
     /// The requested size.
@@ -118,6 +125,7 @@ impl Volume {
             owned: claim.owner_references().iter().any(|owner| owner.kind == "EtcdCluster"),
             bound: phase == Some("Bound"),
             preexisting: is_preexisting(claim),
+            was_placed: annotation(SELECTED_NODE).is_some(),
             deleting: claim.metadata.deletion_timestamp.is_some(),
             storage_class: claim.spec.as_ref().and_then(|spec| spec.storage_class_name.clone()),
             requested: claim

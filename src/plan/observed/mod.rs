@@ -53,6 +53,14 @@ pub struct Inputs<'a> {
     pub observed: &'a Observed,
 }
 
+impl Inputs<'_> {
+    /// The name of this cluster's member in an entry of etcd's list. The recorded ID counts also if the peer URL was changed by hand.
+    pub(crate) fn member_of(self, entry: &ListedMember) -> Option<String> {
+        let recorded = self.observed.record.members.iter().find(|(_, id)| **id == entry.id);
+        recorded.map(|(name, _)| name.clone()).or_else(|| self.desired.member_of(&entry.peer_urls))
+    }
+}
+
 /// Everything that one observation has found.
 #[derive(Clone, Debug)]
 pub struct Observed {
@@ -103,12 +111,16 @@ pub struct DataComparison {
     pub subject: Subject,
     /// Whether the voters' keys are being read.
     pub reads_keys: bool,
+    /// The member that is computing its hash, and so does not serve.
+    pub hashing: Option<String>,
     /// Whether the last comparisons had no result.
     pub is_not_compared: bool,
     /// Why the last comparison has failed, if it has.
     pub error: Option<String>,
     /// While data differ: voters that have received the leader's database since they were found equal, although they seemed to serve.
     pub copied: BTreeSet<MemberId>,
+    /// When the last round began that has found these members equal, as far as this operator knows.
+    pub last_equal: BTreeMap<MemberId, jiff::Timestamp>,
     /// The value of the annotation [`crate::names::COMPARE`].
     pub request: Option<String>,
     /// Why the data are being compared ahead of the interval, if they are.
@@ -158,13 +170,16 @@ impl Observed {
         self.known_answers().any(|(known, answer)| known == name && answer.quorum.is_some())
     }
 
-    /// The member list by a linearizable read of a recorded member, or else of a guest.
+    /// The member list by a linearizable read of a recorded member, or else of a guest. One member's list may be damaged, so that of a
+    /// majority comes first.
     pub fn listed(&self) -> Option<&[ListedMember]> {
         let guests = self.guests.answers().filter(|answer| Some(answer.cluster_id) == self.record.cluster_id);
-        self.known_answers()
-            .map(|(_, answer)| answer)
-            .chain(guests)
-            .find_map(|answer| Some(answer.quorum.as_ref()?.members.as_slice()))
+        let answers = self.known_answers().map(|(_, answer)| answer).chain(guests);
+        let lists: Vec<_> =
+            answers.filter_map(|answer| Some(answer.quorum.as_ref()?.members.as_slice())).collect();
+        let has_majority =
+            |list: &&[_]| lists.iter().filter(|other| *other == list).count() * 2 > lists.len();
+        lists.iter().copied().find(has_majority).or(lists.first().copied())
     }
 
     /// The answer of a guest, if it is of this cluster. Guests that were bootstrapped again have the same IDs, but another member list.

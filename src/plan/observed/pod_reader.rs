@@ -28,6 +28,8 @@ const SCHEDULING_GRACE_PERIOD: jiff::SignedDuration = jiff::SignedDuration::from
 /// A container that has ended within this time may be in a restart loop: the kubelet waits at most 5 min between
 /// restarts.
 const RESTART_LOOP_PERIOD: jiff::SignedDuration = jiff::SignedDuration::from_mins(6);
+/// The kubelet forgets the earlier ends of a container that has run for this time.
+const BACK_OFF_RESET: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
 
 impl MemberPod {
     pub fn of(pod: &Pod, now: jiff::Timestamp) -> Self {
@@ -135,6 +137,7 @@ impl MemberPod {
             ran: etcd.is_some_and(|container| {
                 is_running(container) || container.restart_count > 0 || last_message(container).is_some()
             }),
+            restarts: etcd.map_or(0, |container| container.restart_count),
             unschedulable,
             may_wait: may_wait(waits_since(pod), now),
             disrupted: !is_evicted
@@ -147,6 +150,7 @@ impl MemberPod {
             ended_recently: etcd.and_then(last_end).is_some_and(|end| {
                 end.finished_at.as_ref().is_some_and(|at| now < at.0 + RESTART_LOOP_PERIOD)
             }),
+            last_run_was_short: etcd.and_then(last_end).is_some_and(is_short),
             starts_from: pod.annotations().get(names::START_FROM).cloned(),
             lacks_backup: status.init_container_statuses.iter().flatten().find_map(lacks_backup),
             restored_from: status.init_container_statuses.iter().flatten().find_map(restored_from),
@@ -247,6 +251,11 @@ fn unrecorded_resources(pod: &Pod) -> Option<ResourceRequirements> {
     }
     let etcd = etcd_of(pod)?;
     Some(etcd.resources.clone().unwrap_or_default())
+}
+
+fn is_short(end: &ContainerStateTerminated) -> bool {
+    let times = end.started_at.as_ref().zip(end.finished_at.as_ref());
+    times.is_none_or(|(started, finished)| finished.0.duration_since(started.0) < BACK_OFF_RESET)
 }
 
 fn is_running(container: &ContainerStatus) -> bool {

@@ -1,7 +1,7 @@
 //! An EtcdMemberReplacement, and why it exists.
 
 use kube::ResourceExt;
-use quorate_api::repair::Repair;
+use quorate_api::repair::{Repair, RepairCause};
 use quorate_api::replacement::{
     EtcdMemberReplacement, EtcdMemberReplacementSpec, EtcdMemberReplacementStatus, Phase, ReplacementStrategy,
 };
@@ -35,7 +35,7 @@ pub enum ReplacementCause {
     Requested,
     /// The member's data are verified to be lost, damaged or rolled back, or its volume is gone.
     BadData,
-    /// The member has been down for longer than the spec allows. This counts for `spec.repair.maxPerHour`.
+    /// The member has been down for longer than the spec allows, or keeps crashing. This counts for `spec.repair.maxPerHour`.
     Down,
     /// The member is healthy, but its volume is being deleted, it must leave its node, or it stays slow.
     Moves,
@@ -98,8 +98,13 @@ impl Replacement {
         self.status.phase.unwrap_or_default()
     }
 
+    /// How the member has failed, if this is a repair for that.
+    pub fn repair_cause(&self) -> Option<RepairCause> {
+        RepairCause::parse(&self.repair.as_ref()?.cause)
+    }
+
     /// Whether the replacement was accepted at some time, and so may have changed something. It may be pending again since.
-    pub(crate) fn has_started(&self) -> bool {
+    pub fn has_started(&self) -> bool {
         self.status.started_at.is_some()
     }
 

@@ -1,4 +1,4 @@
-//! The Pods that the commands `recover` and `restore` run. A command does not know the settings of the installation, so they are
+//! The Pods that the commands `recover`, `restore` and `old-data` run. A command does not know the settings of the installation, so they are
 //! taken from a member's Pod, as admission has left it.
 
 use k8s_openapi::api::core::v1::{Affinity, Container, Pod, PodSpec, ResourceRequirements, Volume};
@@ -28,13 +28,26 @@ impl CommandPodTemplate<'_> {
     /// The Pod that reads a member's volume, on the `node` of the member's own Pod, since most volumes are attached to one node at a
     /// time. It comes in two sizes: few requests fit on a full node, and where a LimitRange refuses them it permits a member's.
     pub fn inspection_pod(&self, member: &str, node: Option<&str>, seconds: i64) -> [Pod; 2] {
+        self.guard_pod(member, node, seconds, &["inspect", SURVIVOR])
+    }
+
+    /// The Pod that only waits with the volume of a former member, so that the guard can be run in it. It has the same two sizes.
+    pub fn waiting_pod(&self, member: &str, seconds: i64) -> [Pod; 2] {
+        self.guard_pod(member, None, seconds, &["wait"]).map(|mut pod| {
+            // The member may have been replaced because its node no longer fits the spec.
+            pod.spec = pod.spec.map(|spec| base::on_linux(PodSpec { node_selector: None, ..spec }));
+            pod
+        })
+    }
+
+    fn guard_pod(&self, member: &str, node: Option<&str>, seconds: i64, arguments: &[&str]) -> [Pod; 2] {
         let own = self.resources();
         let limits = own.as_ref().and_then(|own| own.limits.clone());
         [Some(ResourceRequirements { limits, ..resource_requirements(&SMALL_REQUESTS, &[]) }), own].map(
             |resources| {
                 let (volume, mount) = read_only(member);
                 let container = Container {
-                    command: Some([PROGRAM, "inspect", SURVIVOR].map(str::to_owned).into()),
+                    command: Some([PROGRAM].iter().chain(arguments).map(|word| (*word).to_owned()).collect()),
                     resources,
                     volume_mounts: Some(vec![mount]),
                     ..restricted_container("inspect", &self.image)

@@ -209,17 +209,34 @@ impl<'a> Summary<'a> {
         [Some(state), refused, replacement].into_iter().flatten().collect::<Vec<_>>().join(" ")
     }
 
-    /// A message for each member that is not healthy.
+    /// The finding about the member that matters most: a voter comes before a learner. A warning about a serving member is left out.
+    pub(super) fn worst_about_a_member(&self) -> Option<&'a Finding> {
+        let about_members = self
+            .findings
+            .iter()
+            .filter(|finding| finding.member.is_some() && !SERVING_MEMBER_WARNINGS.contains(&finding.reason));
+        about_members.min_by_key(|finding| finding.member.as_ref().is_some_and(|name| !self.is_voter(name)))
+    }
+
+    fn is_voter(&self, name: &String) -> bool {
+        self.member_names.contains(name) && !self.inputs.observed.record.joining.contains(name)
+    }
+
+    /// A message for each member that is not healthy. The first is about the member whose problem gives the reason, and voters follow.
     pub(super) fn describe_unhealthy_members(&self) -> String {
         self.describe_unhealthy_except(None)
     }
 
     pub(super) fn describe_unhealthy_except(&self, except: Option<&String>) -> String {
         let others = self.member_names.iter().filter(|name| Some(*name) != except);
-        let unhealthy = others.filter(|name| !self.healthy.iter().any(|(healthy, _)| healthy == name));
-        let messages = unhealthy.map(|name| {
-            self.main_finding_about(name)
-                .map_or_else(|| format!("{name} does not answer."), |finding| finding.message.clone())
+        let mut unhealthy: Vec<&String> =
+            others.filter(|name| !self.healthy.iter().any(|(healthy, _)| healthy == name)).collect();
+        let worst = self.worst_about_a_member().and_then(|finding| finding.member.as_ref());
+        unhealthy.sort_by_key(|name| (!self.is_voter(name), Some(*name) != worst));
+        let messages = unhealthy.into_iter().map(|name| match self.main_finding_about(name) {
+            Some(finding) => finding.message.clone(),
+            None if self.is_voter(name) => format!("{name} does not answer."),
+            None => format!("{name} does not vote yet."),
         });
         messages.collect::<Vec<_>>().join(" ")
     }

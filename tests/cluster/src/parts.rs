@@ -202,6 +202,20 @@ pub(crate) const PARTS: &[Part] = &[
         minutes: 60,
     },
     Part {
+        name: "damage",
+        shows: "1,000 seeded cases of damage to a member's files end in a repair, or are harmless",
+        run: Run::Tests("etcd", &["campaign::"]),
+        variables: &[],
+        minutes: 60,
+    },
+    Part {
+        name: "repairs",
+        shows: "30 of these cases are repaired on Kubernetes, an edit that crashes etcd costs no volume, and voters get their nodes back",
+        run: Run::Stories(&["campaign::", "precedence::"]),
+        variables: &[],
+        minutes: 60,
+    },
+    Part {
         name: "key-layouts",
         shows: "500,000 keys with IDs in the middle, or of random bytes, need at most twice the requests of sequential keys",
         run: Run::Tests("etcd", &["hashes::cost::no_layout"]),

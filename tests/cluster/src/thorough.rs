@@ -62,7 +62,7 @@ const WHOLE_MACHINE: [&str; 5] = [
 const NIGHTLY: [&str; 2] = ["addons::flux::a_lost_namespace", "lifetime::every_step"];
 
 /// Tests with a fixed rate of writes, or with so much data that etcd misses the deadlines of requests beside other tests.
-const HEAVY_TESTS: [&str; 2] = ["hashes::many_keys", "mirror::incident::a_quiet_prefix"];
+const HEAVY_TESTS: [&str; 3] = ["campaign::", "hashes::many_keys", "mirror::incident::a_quiet_prefix"];
 
 /// Format, lints, and all tests that need no cluster.
 pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {

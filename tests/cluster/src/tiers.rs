@@ -69,6 +69,8 @@ pub(crate) const STORIES: &[&str] = &[
     "heal::two_wiped_members",
     "faults::ill::the_clients_of_a_member",
     "witnesses::a_replacement",
+    "campaign::a_repair_leaves",
+    "precedence::the_only_voter",
     "recovery::pods_that_are_deleted",
     // Replace
     "replace::every_member_is_replaced",

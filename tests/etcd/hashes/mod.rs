@@ -185,6 +185,39 @@ async fn equal_members_never_differ_under_load() {
     }
 }
 
+/// etcd 3.5 shows other permissions of the role root than later versions.
+#[tokio::test]
+async fn members_of_two_minors_have_the_same_accounts_and_leases() {
+    let mut etcd = Etcd::start(Settings::of("3.5").members(3)).await;
+    etcd.user("alice", "secret", vec![etcd_client::Permission::read("/a")]).await;
+    let mut client = etcd.client().await;
+    client.role_add("root").await.unwrap();
+    client.lease_grant(3600, None).await.unwrap();
+    etcd.upgrade(1, "3.6").await;
+    etcd.user("bob", "secret", Vec::new()).await;
+    finds(&etcd, Depth::Lists, Subject::Users, "m0 m1 m2").await;
+}
+
+#[tokio::test]
+async fn a_changed_permission_password_or_ttl_is_found() {
+    let mut etcd = Etcd::start(Settings::of("3.6").members(3)).await;
+    etcd.user("alice", "secret", vec![etcd_client::Permission::read("/of-alice")]).await;
+    etcd.client().await.lease_grant(90_000, None).await.unwrap();
+    etcd.fill("/data/", 300, 1024).await;
+    // Each damage is undone by the opposite one. The TTL is the second field of its record.
+    let damages: [(&[u8], &[u8], Subject); 3] = [
+        (b"/of-alice", b"/of-alicd", Subject::Users),
+        (b"$2a$04$", b"$2a$05$", Subject::Users),
+        (b"\x10\x90\xbf\x05", b"\x10\x90\xbf\x04", Subject::Leases),
+    ];
+    for (right, wrong, subject) in damages {
+        etcd.damage(2, right, wrong).await;
+        finds(&etcd, Depth::Lists, subject, "m0 m1 | m2").await;
+        etcd.damage(2, wrong, right).await;
+        finds(&etcd, Depth::Lists, Subject::Users, "m0 m1 m2").await;
+    }
+}
+
 #[tokio::test]
 async fn a_changed_value_key_or_user_is_found() {
     for minor in minors() {

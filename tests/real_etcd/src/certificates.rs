@@ -68,7 +68,13 @@ impl Certificates {
         ["ca.pem", "client.pem", "client.key"].map(|name| self.folder.join(name))
     }
 
-    pub(crate) fn server_flags(&self) -> [(&'static str, String); 4] {
+    /// The same files for a new certificate with this common name.
+    pub fn issue(&self, user: &str) -> [PathBuf; 3] {
+        self.leaf(user, Vec::new(), Duration::from_hours(24));
+        ["ca.pem", &format!("{user}.pem"), &format!("{user}.key")].map(|name| self.folder.join(name))
+    }
+
+    pub fn server_flags(&self) -> [(&'static str, String); 4] {
         let file = |name: &str| self.folder.join(name).display().to_string();
         [
             ("cert-file", file("server.pem")),

@@ -7,7 +7,7 @@
 
 #![expect(clippy::missing_panics_doc, reason = "a test that cannot go on panics")]
 
-mod certificates;
+pub mod certificates;
 pub mod conformance;
 pub mod etcd;
 pub mod gateway;

@@ -154,7 +154,9 @@ fn is_as_observed(change: &MemberChange, roll: &Roll) -> bool {
     let without_names = |members: &[ListedMember]| -> BTreeSet<(MemberId, bool, Vec<String>)> {
         members.iter().map(|member| (member.id, member.learner, member.peer_urls.clone())).collect()
     };
+    // A leader whose own list is damaged must be able to hand over. Raft accepts only a voter as its successor.
+    let needs_list = !matches!(change.calls.as_slice(), [Call::MoveLeader(_)]);
     roll.cluster_id == change.cluster_id
         && roll.leader == change.leader
-        && without_names(&roll.members) == without_names(&change.members)
+        && (!needs_list || without_names(&roll.members) == without_names(&change.members))
 }

@@ -4,6 +4,7 @@
 mod applied;
 mod auth;
 mod ensure;
+mod evidence;
 pub mod issue;
 mod membership;
 pub(crate) mod objects;
@@ -65,7 +66,11 @@ pub async fn apply(
     for update in &plan.replacements {
         let subject = Subject::of(ObjectKind::EtcdMemberReplacement, &update.name).part("/status");
         let work = async {
-            write_replacement_status(context, &desired.namespace, update).await?;
+            let mut update = update.clone();
+            if let Some(evidence) = Box::pin(evidence::gather(context, inputs, &update)).await {
+                update.status.evidence = Some(evidence);
+            }
+            write_replacement_status(context, &desired.namespace, &update).await?;
             Ok(WriteOutcome::Changed)
         };
         if applied.attempt_write(context, desired, subject, work).await? {

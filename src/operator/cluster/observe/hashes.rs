@@ -6,7 +6,7 @@
 //! instead. If the hashes differ, the round is repeated, and the difference counts only if both rounds find the same groups.
 //! Between the rounds, `compactions` does a cheaper check.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,6 +67,9 @@ pub(crate) struct HashRounds {
     occasions: BTreeSet<Occasion>,
     /// The result of the last round that has ended.
     result: Option<Compared>,
+    /// When the first round since that one began. A later round may continue its reading.
+    round_begun: Option<Timestamp>,
+    last_equal: BTreeMap<MemberId, Timestamp>,
     /// Why the last round has failed, if it has.
     error: Option<NoAnswer>,
     revisions: Revisions,
@@ -291,6 +294,7 @@ impl HashRounds {
         voters: &Voters,
         first: MemberId,
     ) {
+        self.round_begun.get_or_insert(observed.now);
         let may_hash = has_corrupt_alarm(observed) || !is_large(observed) && !self.comparisons.is_late();
         let asks_for_hashes = may_hash && voters.starts.len() > 1 && has_one_minor(observed);
         let depth = if asks_for_hashes && participating_learners(observed).is_empty() {
@@ -398,7 +402,9 @@ impl HashRounds {
         }
         self.progress = Progress::default();
         self.unconfirmed = None;
+        let begun = self.round_begun.take();
         if !result.differs() {
+            self.last_equal = result.hashes.keys().filter_map(|id| Some((*id, begun?))).collect();
             self.verified_counters.clone_from(&self.counters_at_start);
         }
         self.result = Some(result);
@@ -467,10 +473,12 @@ impl HashRounds {
         observed.comparison.is_not_compared =
             self.comparisons.keeps_failing() && observed.record.members.len() > 1;
         observed.comparison.early = self.early;
+        observed.comparison.last_equal.clone_from(&self.last_equal);
         observed.comparison.error.clone_from(&self.error);
         observed.comparison.reads_keys = self.compares_together && self.comparisons.reader().is_some();
         let reader = if self.compares_together { None } else { self.comparisons.reader() };
         if let Some((name, _)) = observed.record.members.iter().find(|(_, id)| Some(**id) == reader) {
+            observed.comparison.hashing = Some(name.clone());
             mark_ready_but_not_serving(
                 observed,
                 name.clone(),

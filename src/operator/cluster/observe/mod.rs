@@ -142,6 +142,8 @@ async fn ask_follow_up_questions(
     observed.inquiries.matches_no_node =
         nodes::matches_no_node(context, Inputs { desired, observed }).await?;
     observed.inquiries.silent_nodes = ask_about_silent_nodes(context, Inputs { desired, observed }).await?;
+    observed.inquiries.closed_to_clients =
+        silence::find_closed_members(context, Inputs { desired, observed }).await;
     observed.inquiries.translated = peers::find_translated_peer(context, Inputs { desired, observed }).await;
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Finds out why a voter does not serve, from the raft messages that it and the leader receive.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -7,6 +8,7 @@ use quorate_api::illness::Illness;
 use quorate_etcd::flags::heartbeat;
 use quorate_etcd::survey::Answer;
 use quorate_plan::desired::Desired;
+use quorate_plan::facts::diagnosis::may_be_closed_to_clients;
 use quorate_plan::facts::illness::is_examined;
 use quorate_plan::observed::Inputs;
 use quorate_plan::observed::inquiries::Unheard;
@@ -17,6 +19,8 @@ use crate::context::Context;
 const METRICS_DEADLINE: Duration = Duration::from_millis(500);
 /// A member that has answered none of this many raft heartbeats is taken out of the Service.
 const MAX_MISSED_HEARTBEATS: u32 = 5;
+/// A member may have been unreachable for another reason until just now, so its client port alone must fail for this time.
+const CLOSED_AFTER: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
 
 /// How long the operator watches for messages from a member before it counts as not heard.
 pub(super) fn listening_time(desired: &Desired) -> Duration {
@@ -76,4 +80,19 @@ pub(super) async fn find_unheard_members(context: &Context, inputs: Inputs<'_>) 
             .collect(),
         causes: unheard().filter_map(|((name, _), cause)| Some(((*name).clone(), (*cause)?))).collect(),
     })
+}
+
+/// The voters whose client port alone keeps failing: they answer the operator at the port of their metrics.
+pub(super) async fn find_closed_members(context: &Context, inputs: Inputs<'_>) -> BTreeSet<String> {
+    let Inputs { desired, observed } = inputs;
+    let before = context.memory.take(&desired.uid, |state| &mut state.closed_since);
+    let mut closed = BTreeMap::new();
+    for (name, address) in &observed.addresses {
+        if may_be_closed_to_clients(inputs, name) && context.etcd.is_ready(address.clone()).await {
+            closed.insert(name.clone(), before.get(name).copied().unwrap_or(observed.now));
+        }
+    }
+    context.memory.change(&desired.uid, |state| state.closed_since.clone_from(&closed));
+    closed.retain(|_, since| observed.now.duration_since(*since) >= CLOSED_AFTER);
+    closed.into_keys().collect()
 }

@@ -43,6 +43,14 @@ pub(crate) fn update_record(roster: &Roster, removal: Option<Removal>, new: &mut
     }
     new.unverified
         .extend(roster.voters.iter().filter(|voter| may_copy_leader(roster, voter)).map(|voter| voter.id));
+    // An adoption may have recorded a learner as a voter.
+    new.unverified.extend(
+        roster
+            .learners
+            .iter()
+            .filter(|learner| !old.joining.contains(&learner.name))
+            .map(|learner| learner.id),
+    );
     new.unverified.extend(joined.iter().chain(&observed.comparison.copied));
     new.removal_check = if joined.is_empty() && new.dispute.is_none() {
         removal::next_removal_check(roster, removal)

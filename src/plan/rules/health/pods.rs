@@ -11,12 +11,11 @@ use crate::facts::{defragmentation, illness};
 use crate::observed::Observed;
 use crate::observed::guard_report::GuardReport;
 use crate::observed::member_pod::{MemberPod, may_be_pulled};
+use crate::observed::member_volume::PROVISIONING_GRACE_PERIOD;
 use crate::observed::nat::Translated;
 
 /// Time within which the members of a bootstrap find each other.
 const BOOTSTRAP_GRACE_PERIOD: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
-/// Time within which a provisioner creates a volume for the node that the scheduler has chosen.
-const PROVISIONING_GRACE_PERIOD: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 /// Part of the scheduler's message about a Pod whose claim should be bound by now. Kubernetes has no field for that cause.
 const UNBOUND_CLAIM: &str = "unbound immediate PersistentVolumeClaims";
 /// The operating system's text for `EACCES`, which the guard passes on.
@@ -155,8 +154,10 @@ fn unbound_volume_problem<'a>(
     let volume = observed.volumes.get(name).filter(|volume| !volume.bound)?;
     match volume.storage_class.as_deref() {
         None => Some(MemberProblem::NoDefaultClass { name }),
-        Some("") => Some(MemberProblem::EmptyClass { name }),
-        Some(class) => awaits_class.then_some(MemberProblem::Unbound { name, class }),
+        Some("") => Some(MemberProblem::EmptyClass { name, size: &volume.requested }),
+        Some(class) => {
+            awaits_class.then_some(MemberProblem::Unbound { name, class, size: &volume.requested })
+        }
     }
 }
 
@@ -198,13 +199,13 @@ pub(super) enum MemberProblem<'a> {
     )]
     NoDefaultClass { name: &'a str },
     #[error(
-        "The volume {name} waits for a PersistentVolume without a storage class, because spec.storage.storageClassName is empty. Create one, or remove storageClassName for the default class."
+        "The volume {name} waits for a PersistentVolume of {size} without a storage class, because spec.storage.storageClassName is empty. Create one, or remove storageClassName for the default class."
     )]
-    EmptyClass { name: &'a str },
+    EmptyClass { name: &'a str, size: &'a str },
     #[error(
-        "The volume {name} is not bound: its storage class {class} is missing or has made no volume yet. `kubectl describe pvc {name}` says which. Correct the class, or spec.storage.storageClassName."
+        "The volume {name} is not bound: its storage class {class} is missing or has made no volume of {size} yet. `kubectl describe pvc {name}` says why. Correct the class, spec.storage.storageClassName or spec.storage.size."
     )]
-    Unbound { name: &'a str, class: &'a str },
+    Unbound { name: &'a str, class: &'a str, size: &'a str },
     #[error(
         "The image of {name} cannot be pulled ({waiting}). The kubelet keeps retrying. Correct {field}, let the node reach the registry, or load the image into it."
     )]
@@ -279,7 +280,9 @@ pub(super) enum Exit {
     OutOfMemory,
     #[error("{RUN_AS_USER_ADVICE} See `kubectl quorate explain VolumeUnwritable`")]
     Unwritable,
-    #[error("The kubelet restarts it. See `kubectl quorate explain EtcdFailed`")]
+    #[error(
+        "The kubelet restarts it. If it keeps crashing while the others are healthy, it is replaced. See `kubectl quorate explain EtcdFailed`"
+    )]
     Other,
 }
 

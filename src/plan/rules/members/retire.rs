@@ -116,6 +116,10 @@ fn retire_volume(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) 
             None if !may_have_member_data => Retired::MayHoldOtherData(name),
             None => Retired::Kept(name),
         });
+    } else if !is_labelled(desired, volume) {
+        // An adopted volume gets this cluster's UID before it is deleted (I-11).
+        let manifest = volumes::record(desired, name, volume, &volumes::VolumeRecord::of(volume));
+        plan.ensure.push(Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest });
     } else if may_delete
         && !observed.pods.contains_key(name)
         && let Some(endpoint) = roster.member_to_ask()

@@ -19,11 +19,10 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
     }
     let healthy = summary.healthy.len();
     let wanted = wanted_members(summary);
-    let worst = summary
-        .findings
-        .iter()
-        .find(|finding| finding.member.is_some() && !SERVING_MEMBER_WARNINGS.contains(&finding.reason));
-    let reason = worst.map_or(Reason::MemberDown, |finding| finding.reason.into());
+    // If all voters are healthy, only a learner that is no longer needed is left.
+    let fallback =
+        if healthy > 0 && healthy == summary.voters { Reason::Scaling } else { Reason::MemberDown };
+    let reason = summary.worst_about_a_member().map_or(fallback, |finding| finding.reason.into());
     statement_of(
         ALL_MEMBERS_HEALTHY,
         false,

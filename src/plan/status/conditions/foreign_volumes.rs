@@ -4,7 +4,7 @@ use quorate_api::backup::RestoredFrom;
 use quorate_api::condition::{FOREIGN_VOLUMES, STALLED, Statement};
 use quorate_api::reason::Reason;
 
-use crate::facts::existing_volumes::ask_about_volumes;
+use crate::facts::existing_volumes::{ask_about_volumes, uid_to_adopt};
 use crate::facts::owned::is_labelled;
 use crate::observed::Inputs;
 use crate::observed::member_volume::Volume;
@@ -13,6 +13,10 @@ use crate::status::summary::statement_of;
 
 pub(crate) fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
     let Inputs { desired, observed } = inputs;
+    // The user has decided. If that cannot be carried out, the condition Stalled says why.
+    if observed.record.bootstrap.is_none() && desired.adopt.as_ref().or(uid_to_adopt(inputs)).is_some() {
+        return None;
+    }
     if observed.record.bootstrap.is_none()
         && let Some(question) = ask_about_volumes(inputs)
     {

@@ -82,18 +82,13 @@ fn stalled_plan(why: impl Into<Finding>) -> Plan {
 /// own if the status was lost. Their members are the members of the cluster.
 fn adopt_existing_volumes(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
-    // Volumes of members that have left the cluster, or were added to it and never voted, are not adopted.
-    let is_member = |volume: &Volume| match volume.state {
-        VolumeState::Member => true,
-        VolumeState::Joining => volume.identity.is_none(),
-        VolumeState::Retired => false,
-    };
+    // Only voters are recorded. etcd's member list then shows what becomes of the other volumes.
+    let is_member = |volume: &Volume| volume.state == VolumeState::Member && volume.identity.is_some();
     let member_volumes_of = |uid: &str| -> BTreeMap<&String, &Volume> {
         let of_uid = |volume: &Volume| volume.cluster_uid.as_deref() == Some(uid);
         observed.volumes.iter().filter(|(_, volume)| of_uid(volume) && is_member(volume)).collect()
     };
-    let own: BTreeMap<_, _> =
-        member_volumes_of(&desired.uid).into_iter().filter(|(_, volume)| volume.identity.is_some()).collect();
+    let own = member_volumes_of(&desired.uid);
     let adopt = desired.adopt.as_ref().or_else(|| {
         if observed.record.bootstrap.is_none() { existing_volumes::uid_to_adopt(inputs) } else { None }
     });
@@ -107,12 +102,13 @@ fn adopt_existing_volumes(inputs: Inputs) -> Option<Plan> {
     }
     let members: BTreeMap<String, MemberId> =
         volumes.iter().filter_map(|(name, volume)| Some(((*name).clone(), volume.identity?.1))).collect();
-    let clusters: BTreeSet<ClusterId> =
-        volumes.values().filter_map(|volume| Some(volume.identity?.0)).collect();
-    let cluster_id = clusters.iter().next().copied();
-    if members.len() != volumes.len() || clusters.len() != 1 {
-        let volumes = volumes.keys().map(|name| name.as_str()).collect();
-        return Some(stalled_plan(BootstrapReport::MixedVolumes { volumes, uid }));
+    let mut clusters = BTreeMap::<ClusterId, Vec<&str>>::new();
+    for (name, (cluster, _)) in volumes.iter().filter_map(|(name, volume)| Some((name, volume.identity?))) {
+        clusters.entry(cluster).or_default().push(name);
+    }
+    let cluster_id = clusters.keys().next().copied();
+    if clusters.len() > 1 {
+        return Some(stalled_plan(BootstrapReport::MixedVolumes { clusters, uid }));
     }
     let serials = members.keys().filter_map(|name| names::serial(&desired.name, name)).collect();
     let record = &observed.record;
@@ -190,11 +186,11 @@ enum BootstrapReport<'a> {
     )]
     FormerDataGone,
     #[error(
-        "No volume of {cluster} has the UID {uid} of the annotation quorate.dev/adopt. No member is started. Correct the annotation, or remove it to start an empty cluster."
+        "No voter's volume of {cluster} has the UID {uid} of the annotation quorate.dev/adopt. No member is started. Correct the annotation, or remove it to start an empty cluster."
     )]
     NothingToAdopt { cluster: &'a str, uid: &'a str },
-    #[error("The volumes {} with the UID {uid} do not all have the ID of the same etcd cluster. No member is started. Delete the volumes that do not belong to it.", .volumes.join(", "))]
-    MixedVolumes { volumes: Vec<&'a str>, uid: &'a str },
+    #[error("The volumes with the UID {uid} have the data of several etcd clusters: {}. No member is started. Choose one cluster, and exclude each volume of the others, which keeps its data: kubectl annotate --overwrite pvc NAME quorate.dev/state=retired.", .clusters.iter().map(|(id, names)| format!("{} of {id}", names.join(", "))).collect::<Vec<_>>().join("; "))]
+    MixedVolumes { clusters: BTreeMap<ClusterId, Vec<&'a str>>, uid: &'a str },
     #[error("The bootstrap has failed ({why}). It is repeated with new members. No data are lost, because no client was served yet.", why = .0)]
     Repeated(BootstrapFailure<'a>),
     #[error("The bootstrap has failed {MAX_BOOTSTRAP_ATTEMPTS} times. The last cause: {why}. It is not repeated. Remove the cause, then delete the EtcdCluster, with spec.deletionProtection false, and recreate it.", why = .0)]

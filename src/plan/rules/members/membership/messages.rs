@@ -26,13 +26,15 @@ pub(crate) enum Scaling<'a> {
     ReplacedLeaves(Departure<'a>),
     #[error("The members get the peer URLs of spec.tls one at a time, once all listen there.")]
     PeerUrls,
+    #[error("The peer URL of {0} was changed by hand. It is set back while all members are healthy.")]
+    PeerUrlByHand(&'a str),
 }
 
 impl From<Scaling<'_>> for Finding {
     fn from(state: Scaling) -> Self {
         match state {
             Scaling::ReplacedLeaves(_) => Self::waiting(ClusterReason::Replacing, state),
-            Scaling::PeerUrls => Self::waiting(ClusterReason::RollingOut, state),
+            Scaling::PeerUrls | Scaling::PeerUrlByHand(_) => Self::waiting(ClusterReason::RollingOut, state),
             Scaling::CannotGrow { .. }
             | Scaling::Growing { .. }
             | Scaling::CannotShrink { .. }
@@ -51,6 +53,8 @@ pub(crate) enum JoinerState<'a> {
     Next(&'a str),
     #[error("{0} is a learner, and its Pod is being created")]
     NoPod(&'a str),
+    #[error("{0} is a learner and waits for a node")]
+    NoNode(&'a str),
     #[error("{0} is a learner and is starting")]
     Starting(&'a str),
     #[error("{0} is a learner, and its data are compared with the others'")]

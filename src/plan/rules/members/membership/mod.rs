@@ -117,19 +117,20 @@ fn move_leadership_from_discarded(roster: &Roster, plan: &mut Plan) {
     }
 }
 
-/// Moves one voter to the peer URL of the spec, once all listen there (I-15).
+/// Moves one voter to the peer URL of the spec, once all listen there (I-15). That also undoes a change by hand.
 fn update_peer_url(roster: &Roster, plan: &mut Plan) {
     let desired = roster.inputs.desired;
     let with_outdated_url = |entry: &ListedMember| {
-        let name = desired.member_of(&entry.peer_urls)?;
+        let name = roster.inputs.member_of(entry)?;
         let url = desired.peer_url(&name);
-        (!entry.peer_urls.contains(&url)).then_some((entry.id, name, url))
+        let is_by_hand = desired.member_of(&entry.peer_urls).as_ref() != Some(&name);
+        (is_by_hand || !entry.peer_urls.contains(&url)).then_some((entry.id, name, url, is_by_hand))
     };
-    let Some((id, name, url)) = roster.listed.iter().find_map(with_outdated_url) else { return };
-    plan.report(Scaling::PeerUrls);
+    let Some((id, name, url, is_by_hand)) = roster.listed.iter().find_map(with_outdated_url) else { return };
+    plan.report(if is_by_hand { Scaling::PeerUrlByHand(&name) } else { Scaling::PeerUrls });
     let ports = desired.peer_ports();
     let listens = |member: &Member| member.pod.is_some_and(|pod| pod.peer_ports == ports);
-    if ports != PeerPorts::Single
+    if (is_by_hand || ports != PeerPorts::Single)
         && roster.voters.iter().all(listens)
         && safety::check_disruption(roster, Disruption::Restart).is_ok()
     {
@@ -242,6 +243,7 @@ fn joiner_state<'a>(roster: &Roster, name: &'a str) -> JoinerState<'a> {
     match (roster.lag(learner), learner.pod) {
         _ if adds_first(roster) && roster.has_caught_up(learner) => JoinerState::Compared(name),
         (Some(lag), _) => JoinerState::Lags(name, lag),
+        (None, Some(pod)) if pod.unschedulable.is_some() => JoinerState::NoNode(name),
         (None, Some(_)) => JoinerState::Starting(name),
         (None, None) if waits_for_its_turn(roster, name) => JoinerState::Next(name),
         (None, None) => JoinerState::NoPod(name),

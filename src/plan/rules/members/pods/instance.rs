@@ -125,7 +125,11 @@ impl<'a> Instance<'a> {
         let record = &self.inputs.observed.record;
         let recorded = record.cluster_id.zip(record.members.get(self.name).copied());
         let is_known = volume.started && recorded.is_some() && volume.identity == recorded;
+        // An adoption takes a learner for a voter if its volume was marked for the promotion. Only a voter gets a high-water mark.
+        let may_be_learner =
+            self.inputs.desired.adopt.is_some() && !record.high_water.contains_key(self.name);
         is_known
+            && !may_be_learner
             && !self.joins
             && volume.intent.is_none()
             && !recorded.is_some_and(|(_, id)| record.is_discarded(id))

@@ -50,6 +50,8 @@ pub(super) enum MemberState<'a> {
     PodForeign { name: &'a str },
     #[error("The Pod {name} is being deleted. After that it is recreated on its volume.")]
     PodDeleting { name: &'a str },
+    #[error("{name} does not vote yet, and gets no Pod until the voter {voter} has a node.")]
+    GivesWay { name: &'a str, voter: &'a str },
 }
 
 impl From<MemberState<'_>> for Finding {
@@ -79,6 +81,7 @@ impl From<MemberState<'_>> for Finding {
             State::PodRecreated { name } | State::PodDeleting { name } => {
                 Self::waiting(ClusterReason::Recovering, state).about(name)
             }
+            State::GivesWay { name, .. } => Self::waiting(ClusterReason::Scaling, state).about(name),
             State::PodForeign { name } => Self::waiting(ClusterReason::Deleting, state).about(name),
         }
     }

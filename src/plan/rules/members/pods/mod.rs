@@ -7,6 +7,7 @@ mod volume;
 use std::collections::BTreeSet;
 
 use quorate_api::backup::StartFrom;
+use quorate_api::quantity::parse_bytes;
 use quorate_etcd::failure::Failure;
 use quorate_etcd::flags::InitialState;
 use serde_json::Value;
@@ -19,6 +20,7 @@ use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Ensure, Plan, Step};
 use crate::cluster::Cluster;
 use crate::facts::owned::{is_labelled, is_ours, owns_pod};
+use crate::facts::precedence::{WaitingVoter, may_vote};
 use crate::facts::replacement::RunningReplacement;
 use crate::facts::roster::Roster;
 use crate::facts::scaling::{Joiners, learners_at_once, next_leaving_voters, waits_for_its_turn};
@@ -30,7 +32,7 @@ use crate::manifests::pod as pods;
 use crate::names;
 use crate::observed::drift::{Drift, mark};
 use crate::observed::member_pod::MemberPod;
-use crate::observed::member_volume::{Intent, Volume};
+use crate::observed::member_volume::{Intent, PROVISIONING_GRACE_PERIOD, Volume};
 use crate::observed::{Inputs, Observed};
 use crate::tls::credentials::LeafState;
 use crate::tls::revocation::has_list;
@@ -44,7 +46,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     let roster = cluster.roster.as_ref();
     let Inputs { desired, observed } = inputs;
-    let names = observed.record.member_names(&desired.name);
+    let mut names = observed.record.member_names(&desired.name);
     let missing = names.iter().filter(|name| !observed.volumes.contains_key(*name)).count();
     if observed.record.cluster_id.is_some() && observed.record.guests.is_empty() && missing == names.len() {
         plan.report(MemberState::AllVolumesLost {
@@ -55,11 +57,29 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         return;
     }
     let leaving = roster.map_or_default(next_leaving_voters);
-    for name in &names {
-        plan_member(&Instance::of(inputs, roster, &leaving, name), plan);
+    let waiting = WaitingVoter::find(inputs, roster);
+    if let Some(voter) = waiting {
+        make_room(inputs, roster, voter, plan);
     }
-    for name in roster.map_or_default(waiting_for_their_turn) {
-        plan_member(&Instance::of(inputs, roster, &leaving, &name), plan);
+    names.extend(roster.map_or_default(waiting_for_their_turn));
+    for name in &names {
+        plan_member(&Instance::of(inputs, roster, &leaving, name), waiting, plan);
+    }
+    // The Pod of a member that had just left an earlier EtcdCluster is adopted, so that it can be deleted.
+    for (name, pod) in observed.pods.iter().filter(|(name, _)| roster.is_some() && !names.contains(name)) {
+        adopt_orphaned_pod(&Instance::of(inputs, roster, &leaving, name), pod, plan);
+    }
+}
+
+/// Deletes a Pod that does not vote, and may have or take what the voter needs (I-19).
+fn make_room(inputs: Inputs, roster: Option<&Roster>, voter: WaitingVoter, plan: &mut Plan) {
+    let gives_way = |(name, pod): &(&String, &MemberPod)| {
+        owns_pod(inputs.desired, pod) && voter.displaces(pod) && !may_vote(inputs, roster, name)
+    };
+    // A Pod without a node is first, because it would take the room that another one frees.
+    let first = inputs.observed.pods.iter().filter(gives_way).min_by_key(|(_, pod)| pod.node.is_some());
+    if let Some((name, pod)) = first {
+        plan.step.get_or_insert(Step::DeletePod(pod.precondition(name, PodDeletion::GivesWay(voter.name))));
     }
 }
 
@@ -98,7 +118,7 @@ fn waiting_for_their_turn(roster: &Roster) -> Vec<String> {
     joiners.names.into_iter().filter(|name| roster.member(name).is_none() && is_new(name)).collect()
 }
 
-fn plan_member(member: &Instance, plan: &mut Plan) {
+fn plan_member(member: &Instance, waiting: Option<WaitingVoter>, plan: &mut Plan) {
     // If the volume cannot be used, an existing Pod stays: it may never start, but does no harm.
     let Some(volume) = ensure_volume(member, plan) else { return handle_deleted_volume(member, plan) };
     update_volume_record(member, volume, plan);
@@ -106,6 +126,11 @@ fn plan_member(member: &Instance, plan: &mut Plan) {
         // A member that is down and leaves next is not started again.
         None if member.leaves => {}
         None if member.roster.is_some_and(|roster| waits_for_its_turn(roster, member.name)) => {}
+        None if let Some(voter) = waiting
+            && !may_vote(member.inputs, member.roster, member.name) =>
+        {
+            plan.report(MemberState::GivesWay { name: member.name, voter: voter.name });
+        }
         None => create_pod(member, volume, plan),
         Some(pod) => handle_existing_pod(member, pod, volume, plan),
     }
@@ -265,8 +290,8 @@ fn handle_existing_pod(member: &Instance, pod: &MemberPod, volume: &Volume, plan
     }
 }
 
-/// Whether an unused volume of this cluster was never bound, and has another storage class than the spec or is otherwise outdated.
-fn has_wrong_class(inputs: Inputs, volume: &Volume) -> bool {
+/// Whether an unused volume of this cluster was never bound, and the spec now asks for another storage class, size or access mode.
+fn has_wrong_request(inputs: Inputs, pod: &MemberPod, volume: &Volume) -> bool {
     let Inputs { desired, observed } = inputs;
     let wanted = desired.spec.storage.storage_class_name.as_ref();
     let is_class_missing = observed.objects.missing_storage_class.is_some()
@@ -281,11 +306,17 @@ fn has_wrong_class(inputs: Inputs, volume: &Volume) -> bool {
         Some(asked) => asked == names::OWN,
         None => replacement::is_for_running_replacement(observed, volume),
     };
+    // A volume that is just being provisioned gets the new size by an expansion.
+    let is_stuck = pod.unschedulable.is_some()
+        || pod
+            .created
+            .is_some_and(|created| observed.now.duration_since(created) >= PROVISIONING_GRACE_PERIOD);
+    let has_wrong_size =
+        !volume.own_size && parse_bytes(&volume.requested).ok() != parse_bytes(&desired.volume_size()).ok();
     own && !volume.bound
         && volume.is_known_to_be_ours()
         && !volume.started
-        && (differs || volume.is_outdated(desired))
-        && !has_own_class
+        && ((differs || volume.is_outdated(desired)) && !has_own_class || has_wrong_size && is_stuck)
 }
 
 /// The step that deletes a Pod that does not serve, or its unbound volume, if a new one would do better.
@@ -314,8 +345,8 @@ fn deletion_step(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<
     if pod.checked && (fails_for_known_dispute || matches!(volume.intent, Some(Intent::Compare(_)))) {
         return delete(PodDeletion::DataComparison);
     }
-    if has_wrong_class(member.inputs, volume) {
-        return Some(Step::DeleteVolume(volume.precondition(name, VolumeDeletion::WrongClass), None));
+    if has_wrong_request(member.inputs, pod, volume) {
+        return Some(Step::DeleteVolume(volume.precondition(name, VolumeDeletion::WrongRequest), None));
     }
     // A learner without data can only join if its `--initial-cluster` is the current member list.
     let has_stale_member_list = member.joins

@@ -6,6 +6,7 @@ use quorate_etcd::quorum::quorum;
 use crate::actions::finding::{Finding, Rank};
 use crate::actions::reason::ClusterReason;
 use crate::facts::diagnosis::Diagnosis;
+use crate::observed::guard_report::GuardReport;
 use crate::observed::replacement::Replacement;
 
 /// Pause before a failed repair is repeated.
@@ -19,6 +20,25 @@ pub(super) fn common_cause(diagnoses: &[Diagnosis]) -> Finding {
         each.join("; ")
     );
     Finding::stalled(ClusterReason::RepairRefused, message).ranked(Rank::BlockedRepair)
+}
+
+/// Reports a learner that crashes like the member that it replaces.
+pub(super) fn crashing_successor(name: &str, report: &GuardReport, repair: &Replacement) -> Finding {
+    let message = format!(
+        "{name} keeps crashing ({}), and so did the member that it replaces in the EtcdMemberReplacement {}. So the cause is not on their volumes, and no further member is added. Find the cause in its log: kubectl logs {name} --previous. Then try a new member: kubectl delete pvc {name} --wait=false.",
+        report.short_sentence(),
+        repair.name
+    );
+    Finding::stalled(ClusterReason::RepairRefused, message).ranked(Rank::BlockedRepair)
+}
+
+/// Reports a voter that crashes with a version or with settings that no healthy member has.
+pub(super) fn crashing_after_edit(cluster: &str, name: &str, report: &GuardReport) -> Finding {
+    let message = format!(
+        "{name} keeps crashing ({}), and no healthy member has its version and settings. So the last edit may be the cause, and it is not replaced. Revert that edit: if {name} still crashes, it is replaced then. To replace it all the same: kubectl quorate replace {cluster} {name}.",
+        report.short_sentence()
+    );
+    Finding::stalled(ClusterReason::RepairRefused, message)
 }
 
 /// What keeps a member from being replaced. Each message follows the member's name and symptom. `command` replaces the member manually.
@@ -52,6 +72,10 @@ pub(super) enum Obstacle<'a> {
         ", but {recent} members were replaced for that within an hour, and spec.repair.maxPerHour is {max_per_hour}. Look for a common cause. Then wait, raise the limit, or replace it yourself: {command}."
     )]
     RateLimit { recent: usize, max_per_hour: i32, command: String },
+    #[error(
+        ", but another member was replaced for that within a day, by the EtcdMemberReplacement {repair}. So the cause may not be on their volumes, and it is not replaced. Find the cause in its log. To replace it all the same: {command}."
+    )]
+    AnotherCrashed { repair: &'a str, command: String },
 }
 
 impl Obstacle<'_> {
@@ -64,6 +88,7 @@ impl Obstacle<'_> {
             Self::NoMatchingNode
             | Self::RequestsTooMuch { .. }
             | Self::AnotherDown { .. }
+            | Self::AnotherCrashed { .. }
             | Self::RateLimit { .. } => "is down",
             Self::MayVote { .. } => "seems to be down",
         };

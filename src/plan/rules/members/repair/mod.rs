@@ -2,11 +2,14 @@
 //!
 //! **Rules:**
 //! - A member whose data are proven to be lost, damaged or rolled back is replaced at once. Its volume works, so the
-//!   new member uses it. If the volume is gone or belongs to another owner, the new member gets a new volume.
+//!   new member uses it. If the volume is gone, belongs to another owner, or was damaged before within a day, the new member gets a
+//!   new volume.
+//! - A member that keeps crashing for any other reason counts as down after a minute (`facts/crashes.rs`).
 //! - A member that is only down is replaced after `spec.repair.unhealthyAfter`, with a new volume. Its Pod must be
 //!   down, too, all other voters must be healthy, and `maxPerHour` must allow it. It is not replaced if it is slow,
 //!   lacks memory or disk space, cannot run with the current spec, or if only the operator cannot reach it. If its
-//!   kubelet is silent too, it is replaced only if no other member is connected to it.
+//!   kubelet is silent too, it is replaced only if no other member is connected to it. A ready Pod counts as down if the operator
+//!   reaches its metrics, but gets no answer at its client port.
 //! - A healthy member is replaced if its volume is being deleted or the spec asks for another kind of volume, if it must
 //!   leave its node (`facts/unfit_node.rs`), or if it shares a node or zone whose failure would stop writes (`facts/rebalance.rs`). The new
 //!   member joins first.
@@ -25,16 +28,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_api::cluster::RepairMode;
 use quorate_api::replacement::{ReplacementStrategy, ReplacementVolume};
 use quorate_etcd::MemberId;
+use quorate_etcd::failure::Failure;
 use serde_json::json;
 
-use self::messages::{Doubt, Obstacle, REPAIR_RETRY_INTERVAL, common_cause};
+use self::messages::{
+    Doubt, Obstacle, REPAIR_RETRY_INTERVAL, common_cause, crashing_after_edit, crashing_successor,
+};
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
 use crate::facts::canary::has_fewer_resources;
 use crate::facts::diagnosis::{Diagnosis, Symptom, counts_toward_hourly_limit, diagnose_member, is_urgent};
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety::Disruption;
-use crate::facts::{rebalance, safety, witnesses};
+use crate::facts::{crashes, rebalance, safety, witnesses};
 use crate::kind::ObjectKind;
 use crate::manifests::{labels, owner};
 use crate::observed::member_pod::MemberPod;
@@ -45,6 +51,7 @@ use crate::{names, waits};
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Some(roster) = cluster.roster_if_changeable() else { return };
     let observed = roster.inputs.observed;
+    report_crashes_without_repair(roster, plan);
     if observed.record.is_tie() || witnesses::discarded_voter_to_remove(roster).is_some() {
         return;
     }
@@ -116,6 +123,22 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     });
 }
 
+/// Reports members that keep crashing, and are not replaced because the cause may not be theirs (I-20).
+fn report_crashes_without_repair(roster: &Roster, plan: &mut Draft) {
+    let Inputs { desired, observed } = roster.inputs;
+    plan.report_all(roster.learners.iter().filter_map(|learner| {
+        let report = crashes::repeated_crash(observed, learner.pod?)?;
+        Some(crashing_successor(&learner.name, report, crashes::repair_of_predecessor(roster, learner)?))
+    }));
+    plan.report_all(roster.voters.iter().filter_map(|voter| {
+        // These failures have a remedy or an advice of their own.
+        let is_unexplained =
+            |pod: &&MemberPod| pod.fatal_failure().is_none() && pod.failure() != Some(Failure::BadFlags);
+        let pod = voter.pod.filter(is_unexplained).filter(|pod| !crashes::has_healthy_twin(observed, pod))?;
+        Some(crashing_after_edit(&desired.name, &voter.name, crashes::repeated_crash(observed, pod)?))
+    }));
+}
+
 /// The reason why the member is not replaced now.
 fn find_obstacle<'a>(roster: &Roster<'a>, diagnosis: &Diagnosis) -> Option<Obstacle<'a>> {
     let Inputs { desired, observed } = roster.inputs;
@@ -139,6 +162,11 @@ fn find_obstacle<'a>(roster: &Roster<'a>, diagnosis: &Diagnosis) -> Option<Obsta
     if diagnosis.cause != ReplacementCause::Down {
         let is_slow = matches!(diagnosis.why, Symptom::SlowSince(_));
         return if is_slow { rate_limit(roster.inputs, command) } else { None };
+    }
+    if matches!(diagnosis.why, Symptom::Crashes(_))
+        && let Some(repair) = crashes::recent_repair_of_another(observed, member)
+    {
+        return Some(Obstacle::AnotherCrashed { repair: &repair.name, command });
     }
     if observed.inquiries.matches_no_node == Some(true)
         && member.pod.is_some_and(|pod| pod.unschedulable.is_some())

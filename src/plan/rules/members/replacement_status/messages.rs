@@ -154,6 +154,8 @@ pub(crate) enum Progress<'a> {
 pub(super) enum Timeout<'a> {
     #[error("The new member is removed again, and {0} stays.")]
     Undone(&'a str),
+    #[error("The new member votes already, so {0} still leaves as soon as that is safe.")]
+    TooLate(&'a str),
     #[error("The operator retries with a new volume, and keeps the old one.")]
     Retried,
     #[error(

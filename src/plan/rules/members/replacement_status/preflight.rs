@@ -2,6 +2,7 @@
 
 use jiff::SignedDuration;
 use quorate_api::quantity::parse_bytes;
+use quorate_api::repair::RepairCause;
 use quorate_api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
 use quorate_etcd::quorum::may_be_replaced;
 
@@ -110,7 +111,8 @@ fn no_longer_needed(member: &Member) -> Rejection {
 /// Whether the failure for which a repair was just created may be reported again. The status of a Pod in a crash loop can lack it for
 /// a moment.
 fn may_fail_again(observed: &Observed, member: &Member, replacement: &Replacement) -> bool {
-    replacement.cause == ReplacementCause::BadData
+    (replacement.cause == ReplacementCause::BadData
+        || replacement.repair_cause() == Some(RepairCause::MemberCrashed))
         && !member.healthy
         && member.pod.is_some_and(|pod| !pod.deleting)
         && observed.now.duration_since(replacement.created) < CONFIRMATION_TIMEOUT

@@ -191,7 +191,11 @@ fn is_overdue(observed: &Observed, replacement: &Replacement) -> bool {
 /// After the time limit the replacement is undone if the old member is still listed. Otherwise one on the same volume continues with
 /// a new volume, and any other fails.
 fn handle_timeout(roster: &Roster, replacement: &RunningReplacement, assessment: &mut Assessment) {
-    let timeout = if replacement.member(roster).is_some() {
+    let is_listed = replacement.member(roster).is_some();
+    let timeout = if is_listed && new_member_votes(roster, replacement, assessment.new_member.as_deref()) {
+        assessment.phase = Phase::Failed;
+        Timeout::TooLate(replacement.name)
+    } else if is_listed {
         assessment.phase = Phase::Failed;
         Timeout::Undone(replacement.name)
     } else if replacement.how == How::SameVolume {

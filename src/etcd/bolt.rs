@@ -40,13 +40,13 @@ pub struct Database<P> {
 /// Called for each entry of a bucket, in the order of the keys.
 type Each<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Damage> + 'a;
 
-pub(crate) const MAGIC: u32 = 0xED0C_DAED;
-pub(crate) const BRANCH: u16 = 1;
-pub(crate) const LEAF: u16 = 2;
-pub(crate) const FREELIST: u16 = 16;
+pub const MAGIC: u32 = 0xED0C_DAED;
+pub const BRANCH: u16 = 1;
+pub const LEAF: u16 = 2;
+pub const FREELIST: u16 = 16;
 /// Length of a page's header, and of each element after it.
-pub(crate) const PAGE_HEADER_BYTES: usize = 16;
-pub(crate) const ELEMENT_BYTES: usize = 16;
+pub const PAGE_HEADER_BYTES: usize = 16;
+pub const ELEMENT_BYTES: usize = 16;
 /// Offsets in a page's header: its kind, the number of its elements, and of its overflow pages.
 const FLAGS_AT: usize = 8;
 const COUNT_AT: usize = 10;
@@ -97,7 +97,7 @@ impl Meta {
 }
 
 /// The checksum of a meta page: 64 bits of FNV-1a.
-pub(crate) fn meta_checksum(bytes: &[u8]) -> u64 {
+pub fn meta_checksum(bytes: &[u8]) -> u64 {
     let add = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, add)
 }
@@ -146,7 +146,7 @@ impl<P: ReadAt> Database<P> {
     }
 
     /// Checks the list of free pages, which no bucket refers to. With a damaged list, bbolt panics or overwrites pages in use.
-    pub(crate) fn check_free_pages(&self) -> Result<(), Damage> {
+    pub fn check_free_pages(&self) -> Result<(), Damage> {
         if self.freelist_page == u64::MAX {
             return Ok(());
         }
@@ -353,4 +353,24 @@ fn leaf_entry(page: &[u8], element: usize) -> Option<(&[u8], &[u8])> {
     let value = key.checked_add(usize_at(page, element + 8)?)?;
     let end = value.checked_add(usize_at(page, element + 12)?)?;
     Some((page.get(key..value)?, page.get(value..end)?))
+}
+
+/// The size of the pages of the database that begins with these bytes.
+pub(crate) fn page_size(start: &[u8]) -> Option<usize> {
+    Meta::parse(start)?.page_size.try_into().ok()
+}
+
+/// For a branch or a leaf with this number: its first key, as far as `page` has it, and the number of its overflow pages.
+pub(crate) fn tree_page(page: &[u8], number: u64) -> Option<(&[u8], u32)> {
+    let (kind, mut elements) = page_elements(page)?;
+    let key = elements
+        .next()
+        .and_then(|element| if kind == LEAF { leaf_key(page, element) } else { first_key(page, element) });
+    (u64_at(page, 0)? == number).then_some((key.unwrap_or_default(), u32_at(page, OVERFLOW_AT)?))
+}
+
+/// The key of an element in a leaf.
+fn leaf_key(page: &[u8], element: usize) -> Option<&[u8]> {
+    let key = element.checked_add(usize_at(page, element + 4)?)?;
+    page.get(key..key.checked_add(usize_at(page, element + 8)?)?)
 }

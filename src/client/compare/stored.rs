@@ -1,0 +1,167 @@
+//! What no request shows of a member: its password hashes, its switch and revision of auth, and the TTLs of its leases, for which a
+//! follower asks the leader. They are read from a snapshot of each voter in turn.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use prost::Message;
+use quorate_etcd::MemberId;
+use quorate_etcd::bolt::Damage;
+use quorate_etcd::key::escaped;
+use quorate_etcd::sieve::Sieve;
+
+use super::lists::{Item, Partial, leases_of, users_of};
+use super::member::{Member, NotCompared};
+use crate::pace::wait_for_turn;
+
+/// Larger databases are left out. While a snapshot is read, etcd reuses no page, so a long one could drive the database to its quota.
+const MAX_DATABASE_BYTES: i64 = 256 << 20;
+/// Databases with more pages besides those of keys are left out. That is enough for about 50,000 leases.
+const MAX_KEPT_BYTES: usize = 4 << 20;
+/// A database that is not sent within this time is left out, so that the keys are still compared.
+const DEADLINE: Duration = Duration::from_secs(30);
+/// Snapshots are not of one instant, so a record counts only if each member has the same value of it in all these rounds.
+const ROUNDS: usize = 5;
+/// A member raises a TTL to one and a half of its own election timeout, which is at most 50 s. So TTLs up to this one may differ.
+const MAX_RAISED_TTL: i64 = 75;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Key {
+    Lease(Vec<u8>),
+    Password(Vec<u8>),
+    Auth(&'static str),
+    /// Whether the buckets of the other records can be read.
+    Structure,
+}
+
+type Records = BTreeMap<Key, Vec<u8>>;
+
+/// The records that all voters have with different values. The lists show which records only some have.
+#[derive(Default)]
+pub(super) struct Differing(pub(super) BTreeMap<Key, BTreeMap<MemberId, Vec<u8>>>);
+
+/// `leasepb.Lease`, without the remaining TTL of its last checkpoint.
+#[derive(Message)]
+struct Lease {
+    #[prost(int64, tag = "1")]
+    id: i64,
+    #[prost(int64, tag = "2")]
+    seconds: i64,
+}
+
+/// The password hash in an `authpb.User`, and its options, which say whether it has one.
+#[derive(Message)]
+struct User {
+    #[prost(bytes = "vec", tag = "2")]
+    password: Vec<u8>,
+    #[prost(bytes = "vec", tag = "4")]
+    options: Vec<u8>,
+}
+
+pub(super) async fn compare_stored(voters: &[Member]) -> Result<Differing, NotCompared> {
+    let [first, _, ..] = voters else { return Ok(Differing::default()) };
+    let has_no_leases = leases_of(first).await.is_ok_and(|leases| leases.is_empty());
+    if has_no_leases && users_of(first).await.is_ok_and(|users| users.is_empty()) {
+        return Ok(Differing::default());
+    }
+    for voter in voters {
+        if voter.status().await?.db_size() > MAX_DATABASE_BYTES {
+            return Ok(Differing::default());
+        }
+    }
+    let _turn = wait_for_turn(voters.len(), false).await;
+    let mut suspects = read_differing(voters).await?;
+    for _ in 1..ROUNDS {
+        if suspects.0.is_empty() {
+            break;
+        }
+        let again = read_differing(voters).await?;
+        suspects.0.retain(|key, values| again.0.get(key) == Some(values));
+    }
+    Ok(suspects)
+}
+
+async fn read_differing(voters: &[Member]) -> Result<Differing, NotCompared> {
+    let mut all = BTreeMap::new();
+    for voter in voters {
+        // The voter first applies what is committed, and shows that it is the one that was meant. A snapshot has no header.
+        voter.revision().await?;
+        let read = tokio::time::timeout(DEADLINE, read_records(voter)).await;
+        let Some(records) = read.unwrap_or(Ok(None))? else {
+            return Ok(Differing::default());
+        };
+        all.insert(voter.id, records);
+    }
+    let differing = all.values().take(1).flatten().filter_map(|(key, value)| {
+        all.values().find(|records| records.get(key) != Some(value))?;
+        let values = all.iter().map(|(id, records)| Some((*id, records.get(key)?.clone())));
+        Some((key.clone(), values.collect::<Option<_>>()?))
+    });
+    Ok(Differing(differing.collect()))
+}
+
+/// `None` if there are too many.
+async fn read_records(member: &Member) -> Result<Option<Records>, NotCompared> {
+    let damaged = |damage: Damage| NotCompared::at(member.id, &format!("sends a damaged database: {damage}"));
+    let failed = |error| NotCompared::of(member.id, &error);
+    let mut stream = member.snapshot().await.map_err(failed)?;
+    let mut sieve = Sieve::default();
+    while let Some(piece) = stream.message().await.map_err(failed)? {
+        sieve.push(piece.blob()).map_err(damaged)?;
+        if sieve.kept_bytes() > MAX_KEPT_BYTES {
+            return Ok(None);
+        }
+    }
+    let records = records_in(sieve);
+    let is_whole = records.is_ok();
+    let mut records = records.unwrap_or_default();
+    records.insert(Key::Structure, vec![is_whole.into()]);
+    Ok(Some(records))
+}
+
+/// Records are encoded again, so that the way in which a version of etcd writes them does not matter. One that cannot be decoded stays as it is.
+fn records_in(sieve: Sieve) -> Result<Records, Damage> {
+    let database = sieve.open()?;
+    let mut records = Records::new();
+    let mut read = |bucket: &[u8], key_of: fn(Vec<u8>) -> Key, normalise: fn(&[u8]) -> Option<Vec<u8>>| {
+        database.for_each(bucket, &mut |key, value| {
+            records.insert(key_of(key.to_vec()), normalise(value).unwrap_or_else(|| value.to_vec()));
+            Ok(())
+        })
+    };
+    read(b"lease", Key::Lease, |value| {
+        let Lease { id, seconds } = Lease::decode(value).ok()?;
+        Some(Lease { id, seconds: seconds.max(MAX_RAISED_TTL) }.encode_to_vec())
+    })?;
+    read(b"authUsers", Key::Password, |value| Some(User::decode(value).ok()?.encode_to_vec()))?;
+    let auth = database.bucket(b"auth")?;
+    for name in ["authEnabled", "authRevision"] {
+        // A missing record turns auth off, so it counts as a value.
+        let value = auth.as_ref().map_or(Ok(None), |bucket| bucket.get(name.as_bytes()))?;
+        records.insert(Key::Auth(name), value.unwrap_or_default());
+    }
+    Ok(records)
+}
+
+impl Differing {
+    /// Each value with the members that have it. Values are only numbered, because a password's hash is a secret.
+    pub(super) fn items(&self) -> Partial<Item> {
+        let mut items = Partial::new();
+        for (key, values) in &self.0 {
+            let (kind, owner) = match key {
+                Key::Lease(id) => {
+                    let id = id.as_slice().try_into().map_or(0, u64::from_be_bytes);
+                    ("TTL", format!("the lease {id:016x}"))
+                }
+                Key::Password(user) => ("password", format!("the user {}", escaped(user))),
+                Key::Auth(name) => ("value", (*name).to_owned()),
+                Key::Structure => ("state", "the pages with leases and users".to_owned()),
+            };
+            for (number, value) in (1..).zip(values.values().collect::<BTreeSet<_>>()) {
+                let holders = values.iter().filter(|(_, own)| *own == value).map(|(id, _)| *id);
+                items.insert(Item::new(kind, format!("#{number} of {owner}")), holders.collect());
+            }
+        }
+        items
+    }
+}
