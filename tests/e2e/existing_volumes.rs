@@ -80,13 +80,10 @@ async fn a_corrected_size_reaches_a_claim_that_was_never_bound() {
     story("unbound-size", async |story| {
         story.create(json!({"replicas": 1, "storage": {"storageClassName": ""}})).await;
         assert!(story.condition("Ready", "VolumeUnbound").await.contains("of 8Gi"));
-        for size in ["20Gi", "4Gi"] {
-            story.patch(json!({"storage": {"size": size}})).await;
-            let is_asked = async || {
-                story.condition("Ready", "VolumeUnbound").await.contains(&format!("of {size}")).then_some(())
-            };
-            eventually("the claim has the new size", is_asked).await;
-        }
+        story.patch(json!({"storage": {"size": "20Gi"}})).await;
+        let is_asked =
+            async || story.condition("Ready", "VolumeUnbound").await.contains("of 20Gi").then_some(());
+        eventually("the claim has the new size", is_asked).await;
     })
     .await;
 }

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::illness::SlowMembers;
-use quorate_api::repair::{Repair, RepairCause};
+use quorate_api::repair::RepairCause;
 use quorate_api::replacement::{Phase, ReplacementVolume};
 use quorate_etcd::MemberId;
 
@@ -204,12 +204,9 @@ fn slow_for_too_long(inputs: Inputs, name: &str) -> Option<Symptom<'static>> {
     }
     // A repair was confirmed by samples when it was requested. One inconclusive sample must not cancel it.
     let is_requested = observed.objects.replacements.iter().any(|replacement| {
-        let is_for_slow_member = |repair: &Repair| {
-            repair.member_id == slow.record.member_id
-                && RepairCause::parse(&repair.cause) == Some(RepairCause::MemberSlow)
-        };
-        matches!(replacement.phase(), Phase::Pending | Phase::Running)
-            && replacement.repair.as_ref().is_some_and(is_for_slow_member)
+        !replacement.phase().is_over()
+            && replacement.repair_cause() == Some(RepairCause::MemberSlow)
+            && replacement.member_id() == Some(&slow.record.member_id)
     });
     if !slow.is_confirmed(observed) && !is_requested {
         return None;

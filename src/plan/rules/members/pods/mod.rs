@@ -311,8 +311,11 @@ fn has_wrong_request(inputs: Inputs, pod: &MemberPod, volume: &Volume) -> bool {
         || pod
             .created
             .is_some_and(|created| observed.now.duration_since(created) >= PROVISIONING_GRACE_PERIOD);
-    let has_wrong_size =
-        !volume.own_size && parse_bytes(&volume.requested).ok() != parse_bytes(&desired.volume_size()).ok();
+    let wanted_size = desired.volume_size();
+    // An admission policy may raise every size, so a claim that is too large gets all the time that provisioning can take.
+    let is_too_large =
+        !volume.own_size && parse_bytes(&volume.requested).ok() > parse_bytes(&wanted_size).ok();
+    let has_wrong_size = volume.is_smaller_than(&wanted_size) || is_too_large && !pod.may_wait;
     own && !volume.bound
         && volume.is_known_to_be_ours()
         && !volume.started
