@@ -39,6 +39,8 @@ jobs:
           - large-adoption
           - robustness
           - harmless
+          - damage
+          - repairs
           - key-layouts
           - witnesses
           - lost-quorum
