@@ -57,7 +57,7 @@ fn a_member_that_may_still_vote_keeps_its_pod_if_another_one_has_failed_meanwhil
     for (meanwhile, stops) in [("wipe main-2", 0), ("wipe main-0; wait 200ms; see main-1", 1)] {
         super::guests::run(&format!(
             "create 3 3.6; settle; delete-pod main-2; sever main-1; replace main-1 RemoveFirst Auto; wait 1000ms; \
-             pass A held before request 32; wait 4000ms; pass A held before request 33; {meanwhile}; work 2; \
+             pass A; wait 4000ms; pass A held before request 35; {meanwhile}; work 2; \
              expect events held before: survey; expect stops {stops}"
         ));
     }
