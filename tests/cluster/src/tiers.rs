@@ -46,6 +46,7 @@ pub(crate) const TESTS: &[Tests] = &[
         except: &[
             "hashes::cost::no_layout",
             "hashes::many_keys",
+            "hashes::members_of_two_minors",
             "diagnosis::kubernetes::",
             "backup::a_bucket_",
             "backup::a_backup_that_is_killed_after_any_request",
