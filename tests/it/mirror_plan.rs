@@ -422,15 +422,18 @@ fn the_active_secret_has_the_applications_certificate_and_never_one_that_passes_
 
 #[test]
 fn a_fence_turns_auth_on_only_for_the_whole_keyspace_of_a_cluster_that_allows_it() {
-    let switches_auth = |more: Value, may_get_auth| {
+    use quorate_report::mirror::config::FenceAuth::{LeftAlone, OnAndOff, OnlyOff};
+
+    let of_sites = |more: Value, fence_auth| {
         let mut observed = with_roots();
-        let cluster = Cluster { may_get_auth, ..main_cluster(NAMESPACE) };
+        let cluster = Cluster { fence_auth, ..main_cluster(NAMESPACE) };
         observed.clusters.insert("south".to_owned(), ClusterSeen::Formed(cluster));
-        file(&decide(&desired(&more), &observed)).sites.map(|site| site.fence_switches_auth)
+        file(&decide(&desired(&more), &observed)).sites.map(|site| site.fence_auth)
     };
-    assert_eq!(switches_auth(json!({}), true), [true, false]);
-    assert_eq!(switches_auth(json!({}), false), [false, false]);
-    assert_eq!(switches_auth(json!({"prefixes": ["/app/"]}), true), [false, false]);
+    assert_eq!(of_sites(json!({}), OnAndOff), [OnAndOff, LeftAlone]);
+    assert_eq!(of_sites(json!({}), LeftAlone), [LeftAlone, LeftAlone]);
+    assert_eq!(of_sites(json!({"prefixes": ["/app/"]}), OnAndOff), [OnlyOff, LeftAlone]);
+    assert_eq!(of_sites(json!({"prefixes": ["/app/"]}), LeftAlone), [LeftAlone, LeftAlone]);
 }
 
 #[test]

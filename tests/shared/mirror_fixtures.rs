@@ -11,6 +11,7 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::mirror::desired::Desired;
 use quorate_plan::mirror::observed::{Cluster, ClusterSeen, Fields, Observed};
 use quorate_plan::mirror::plan::{MirrorWrite, Plan, plan};
+use quorate_report::mirror::config::FenceAuth;
 use serde_json::{Value, json};
 
 pub(crate) const NAMESPACE: &str = "team";
@@ -54,7 +55,7 @@ pub(crate) fn fields(keys: &[&str]) -> Fields {
 pub(crate) fn main_cluster(namespace: &str) -> Cluster {
     Cluster {
         has_operators_ca: true,
-        may_get_auth: true,
+        fence_auth: FenceAuth::OnAndOff,
         certificate_failure: None,
         namespace: namespace.to_owned(),
         name: "main".to_owned(),

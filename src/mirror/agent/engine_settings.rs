@@ -99,7 +99,7 @@ pub fn writers(config: &AgentConfig, site: &str) -> Result<Option<Writers>, Prob
         client_role: source.client_role.clone(),
         spans: closed_spans(&keyspace),
         is_default: config.has_default_fence(),
-        turns_auth_on: source.fence_switches_auth,
+        auth: source.fence_auth,
     }))
 }
 

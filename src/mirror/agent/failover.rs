@@ -158,7 +158,7 @@ impl Agent {
         }
         // From here on this agent's own writes change its duty, which must not interrupt it.
         self.state().known.switching = true;
-        root.restore_permissions(config.fence_switches_auth(site))
+        root.restore_permissions(config.fence_turns_auth_off(site))
             .await
             .map_err(|error| kept_out(site, &error.to_string()))?;
         tracing::warn!(

@@ -10,8 +10,8 @@ use serde::de::{self, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use super::config::{
-    ActiveSite, AgentConfig, CapitalizedLeasePolicy, ClientsRestart, CredentialFiles, Fence, ForeignWrites,
-    GivesUp, LeasePolicy, RateLimits, Requests, Revisions, RunState, Site, Verify,
+    ActiveSite, AgentConfig, CapitalizedLeasePolicy, ClientsRestart, CredentialFiles, Fence, FenceAuth,
+    ForeignWrites, GivesUp, LeasePolicy, RateLimits, Requests, Revisions, RunState, Site, Verify,
 };
 use super::engine_settings::{check_pair, run_request, unencrypted_endpoints, writers};
 use super::sites::read_records;
@@ -246,7 +246,7 @@ impl TryFrom<SiteFields> for SiteEntry {
         let external = external.map(|external| external.endpoints);
         let endpoints = one_of(("endpoints", endpoints), ("external.endpoints", external))?
             .ok_or_else(|| format!("the site {name} has no endpoints; add its client URLs"))?;
-        Ok(Self(Site { name, endpoints, credentials, client_role, fence_switches_auth: false }))
+        Ok(Self(Site { name, endpoints, credentials, client_role, fence_auth: FenceAuth::LeftAlone }))
     }
 }
 

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use quorate_report::mirror::config::{AgentConfig, Fence};
+use quorate_report::mirror::config::{AgentConfig, Fence, FenceAuth};
 use tokio::time::Instant;
 
 use super::engine_settings::{run_request, writers};
@@ -17,7 +17,8 @@ use super::run::Agent;
 use crate::config::MirrorId;
 use crate::store::checkpoint::{Checkpoint, SiteRecord, SiteRole};
 use crate::store::json::to_json;
-use crate::switchover::permissions::{FenceError, Purpose};
+use crate::switchover::fenced_keys::AUTH_PREFIX;
+use crate::switchover::permissions::{FenceError, Purpose, Writers};
 use crate::switchover::site::{RequestError, Site};
 
 /// How often the readings are checked for a change of the follower.
@@ -90,6 +91,9 @@ impl Agent {
         let adjusted = match writers(config, follower)
             .map_err(|problem| FenceError::Refused(problem.message))?
         {
+            Some(writers) if has_unwanted_auth(&writers, logins.own()).await.map_err(failed)? => {
+                site.restore_permissions(true).await.map(drop)
+            }
             Some(writers) => match site.remove_permissions(&writers, Purpose::Follows(&stored.value)).await {
                 Ok(removed) if removed.was_unchanged => Ok(()),
                 Ok(removed) => site
@@ -98,7 +102,7 @@ impl Agent {
                     .inspect(|()| tracing::info!("{follower} is read-only")),
                 Err(error) => Err(error),
             },
-            None => site.restore_permissions(config.fence_switches_auth(follower)).await.map(drop),
+            None => site.restore_permissions(config.fence_turns_auth_off(follower)).await.map(drop),
         };
         // The file no longer has root's credentials, which the former one had.
         let former = self.state().last_with_root.clone();
@@ -106,12 +110,18 @@ impl Agent {
         match (adjusted, former) {
             (Err(FenceError::Refused(_)), Some(former)) if !fences_roles => {
                 let root = self.logins(&former, id, follower);
-                root.strongest().restore_permissions(former.fence_switches_auth(follower)).await?;
+                root.strongest().restore_permissions(former.fence_turns_auth_off(follower)).await?;
             }
             (adjusted, _) => adjusted?,
         }
         Ok(Adjustment::Done)
     }
+}
+
+/// Whether the fence has turned auth on, and the file no longer permits that.
+async fn has_unwanted_auth(writers: &Writers, follower: &dyn Site) -> Result<bool, RequestError> {
+    let (FenceAuth::OnlyOff, Some(user)) = (writers.auth, &writers.client_role) else { return Ok(false) };
+    Ok(follower.read_own_key(&format!("{AUTH_PREFIX}{user}")).await?.is_some())
 }
 
 /// Whether the follower's checkpoint is of another configuration than the file.

@@ -58,7 +58,7 @@ pub(super) async fn let_in(config: &AgentConfig, site: &Logins, name: &str) -> R
     if is_fenced_and_active == Some(false) {
         return Ok(());
     }
-    match site.strongest().restore_permissions(config.fence_switches_auth(name)).await {
+    match site.strongest().restore_permissions(config.fence_turns_auth_off(name)).await {
         Ok(true) => tracing::info!("writers of {name} have their permissions again"),
         Ok(false) => {}
         // If a fence has removed permissions there, the records will show it once they can be read again.

@@ -141,7 +141,7 @@ impl<'a> Switchover<'a> {
             self.pair
                 .old
                 .strongest()
-                .restore_permissions(self.old.fence_switches_auth(&self.old.active))
+                .restore_permissions(self.old.fence_turns_auth_off(&self.old.active))
                 .await?;
         }
         Ok((attempt, obstacle.is_none()))

@@ -12,7 +12,7 @@ use crate::store::checkpoint::parse_claims;
 /// Limit of the mirrors' own keys that are read. A mirror has about ten.
 const MAX_OWN_KEYS: i64 = 1000;
 /// Begins the name of the key that exists while a fence has auth on. The name of the applications' user follows.
-pub(super) const AUTH_PREFIX: &str = "auth/";
+pub(crate) const AUTH_PREFIX: &str = "auth/";
 
 /// The ID of the mirror whose fence this key records.
 fn fence_id(key: &[u8]) -> Option<&[u8]> {

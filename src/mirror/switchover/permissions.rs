@@ -20,6 +20,7 @@ use quorate_client::error::{EtcdError, classify};
 use quorate_client::users::{grant_of, permission_of};
 use quorate_etcd::credential_files;
 use quorate_etcd::users::marked_names;
+use quorate_report::mirror::config::FenceAuth;
 
 use super::fence::{Book, Closure, Fenced, Grant, PermissionKind, Range, Setting, Transition};
 use super::fence_records::{RecordError, Records, StoredClosure, Update};
@@ -65,8 +66,8 @@ pub struct Writers {
     pub spans: Vec<Span>,
     /// Whether no user has asked for this fence.
     pub is_default: bool,
-    /// Whether the fence may turn auth on, for `client_role`.
-    pub turns_auth_on: bool,
+    /// Whether the fence turns auth on, for `client_role`, and off.
+    pub auth: FenceAuth,
 }
 
 /// What a fence is for.
@@ -245,7 +246,7 @@ impl Survey {
         let (has_auth, read) =
             tokio::join!(with_deadline(is_on(&client)), read_records_and_roles(&client, side));
         let has_auth = has_auth.map_err(to_fence_error(&side.root))?;
-        if !has_auth && !side.turns_auth_on {
+        if !has_auth && side.auth != FenceAuth::OnAndOff {
             return Err(FenceError::Refused(format!(
                 "auth is off at {}, so any client can write there",
                 side.site
@@ -273,7 +274,8 @@ impl Survey {
         let wanted = self.original.closure(&self.fenced(side), &self.records.others());
         let Transition { handed_over, closing, lifting } =
             self.original.transition(&stored, &wanted, &self.records.others());
-        let has_enabled_auth = side.turns_auth_on && (!self.has_auth || self.records.has_enabled_auth);
+        let has_enabled_auth =
+            side.auth != FenceAuth::LeftAlone && (!self.has_auth || self.records.has_enabled_auth);
         let is_needless = self.records.own.modified == 0 && side.is_default && wanted.record.taken.is_empty();
         let is_recorded = stored == wanted && has_enabled_auth == self.records.has_enabled_auth;
         if is_needless

@@ -10,6 +10,7 @@ use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_api::cluster::{Plain, TlsMode};
 use quorate_api::mirror::{EtcdMirror, MirrorSite, MirrorState};
+use quorate_report::mirror::config::FenceAuth;
 use quorate_report::mirror::status::AgentStatus;
 use serde_json::Value;
 
@@ -115,8 +116,8 @@ pub struct Cluster {
     pub tls: bool,
     /// Whether the operator issues the cluster's certificates.
     pub has_operators_ca: bool,
-    /// Whether auth is off by the spec, and a fence could turn it on without keeping any client from reading.
-    pub may_get_auth: bool,
+    /// What the cluster permits a fence to do with its auth.
+    pub fence_auth: FenceAuth,
     /// Why the mirror's own certificate for this cluster could not be checked or issued.
     pub certificate_failure: Option<String>,
     /// Name of the applications' client Secret, and its fields if it exists; `None` if the EtcdCluster names no such
@@ -136,16 +137,22 @@ impl Cluster {
             TlsMode::Secrets => object.spec.tls.secrets.as_ref().and_then(|secrets| secrets.client.clone()),
             TlsMode::Disabled => None,
         };
+        let has_handover = object.spec.handover.is_some() || status.handover.is_some();
+        let fence_auth =
+            if object.served_tls() != TlsMode::OperatorManaged || object.spec.auth.enabled || has_handover {
+                FenceAuth::LeftAlone
+            } else if object.spec.tls.plain.contains(&Plain::Clients) {
+                // With auth, these clients could not even read.
+                FenceAuth::OnlyOff
+            } else {
+                FenceAuth::OnAndOff
+            };
         Some(Self {
             namespace: object.namespace().unwrap_or_default(),
             members: voters.map(|member| member.name.clone()).collect(),
             tls: object.served_tls() != TlsMode::Disabled,
             has_operators_ca: object.served_tls() == TlsMode::OperatorManaged,
-            may_get_auth: object.served_tls() == TlsMode::OperatorManaged
-                && !object.spec.auth.enabled
-                && !object.spec.tls.plain.contains(&Plain::Clients)
-                && object.spec.handover.is_none()
-                && status.handover.is_none(),
+            fence_auth,
             certificate_failure: None,
             client: secret.map(|secret| (secret, None)),
             name,

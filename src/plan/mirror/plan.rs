@@ -22,7 +22,7 @@ use quorate_api::reference::SecretRef;
 use quorate_etcd::flags::{CLIENT_PORT, url};
 use quorate_report::mirror::config as agent_config;
 use quorate_report::mirror::config::{
-    AgentConfig, CredentialFiles, Fence, RateLimits, RunState, Site, Verify,
+    AgentConfig, CredentialFiles, Fence, FenceAuth, RateLimits, RunState, Site, Verify,
 };
 use serde_json::Value;
 
@@ -247,8 +247,13 @@ impl SiteInput {
     fn without_endpoints(site: &MirrorSite) -> Self {
         let name = site.name.clone();
         let credentials = CredentialFiles::default();
-        let site =
-            Site { name, endpoints: Vec::new(), credentials, client_role: None, fence_switches_auth: false };
+        let site = Site {
+            name,
+            endpoints: Vec::new(),
+            credentials,
+            client_role: None,
+            fence_auth: FenceAuth::LeftAlone,
+        };
         Self {
             site,
             mounts: Vec::new(),
@@ -299,7 +304,7 @@ fn site_input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Resu
                     endpoints: external.endpoints.clone(),
                     credentials,
                     client_role: client_role(desired, site),
-                    fence_switches_auth: false,
+                    fence_auth: FenceAuth::LeftAlone,
                 },
                 mounts,
                 copy: None,
@@ -414,7 +419,11 @@ fn cluster_input(
             endpoints: members.iter().map(address).collect(),
             credentials,
             client_role: client_role(desired, site),
-            fence_switches_auth: cluster.may_get_auth && desired.spec.has_all_keys(),
+            fence_auth: match cluster.fence_auth {
+                // Auth would keep clients of the HTTP gateway from the keys outside the mirror.
+                FenceAuth::OnAndOff if !desired.spec.has_all_keys() => FenceAuth::OnlyOff,
+                permitted @ (FenceAuth::LeftAlone | FenceAuth::OnAndOff | FenceAuth::OnlyOff) => permitted,
+            },
         },
         mounts,
         copy,
@@ -678,7 +687,7 @@ fn as_root(desired: &Desired, root: &BTreeMap<String, CredentialFiles>, site: Si
         desired.sites.iter().any(|wanted| wanted.name == site.name && wanted.cluster_ref.is_some());
     match root.get(&site.name) {
         Some(root) if is_cluster => Site { credentials: site.credentials.of_root(root), ..site },
-        _ => Site { fence_switches_auth: false, ..site },
+        _ => Site { fence_auth: FenceAuth::LeftAlone, ..site },
     }
 }
 

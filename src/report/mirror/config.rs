@@ -108,9 +108,28 @@ pub struct Site {
     /// The role of an EtcdCluster's client Secret. A fence of roles covers it if it exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_role: Option<String>,
-    /// Whether the site is to have auth only while it is fenced. The fence then turns auth on and off.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub fence_switches_auth: bool,
+    /// What a fence does with the site's auth.
+    #[serde(default, skip_serializing_if = "FenceAuth::is_left_alone")]
+    pub fence_auth: FenceAuth,
+}
+
+/// What a fence does with the auth of a site.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FenceAuth {
+    /// The site's owner decides. Auth that a fence has turned on becomes theirs.
+    #[default]
+    LeftAlone,
+    /// The site is to have auth only while it is fenced.
+    OnAndOff,
+    /// The site is to have no auth, so auth that the fence has turned on earlier is turned off.
+    OnlyOff,
+}
+
+impl FenceAuth {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    fn is_left_alone(&self) -> bool {
+        *self == Self::LeftAlone
+    }
 }
 
 /// A user's confirmation that all clients restart after a switchover.
@@ -343,9 +362,9 @@ impl AgentConfig {
         self.fence == Some(Fence::Manual) || self.fence == Some(Fence::Stopped { term })
     }
 
-    /// Whether the fence turns auth on and off at a site.
-    pub fn fence_switches_auth(&self, site: &str) -> bool {
-        self.of_site(site, self.sites.each_ref()).fence_switches_auth
+    /// Whether auth that the fence has turned on at a site ends with the fence.
+    pub fn fence_turns_auth_off(&self, site: &str) -> bool {
+        !self.of_site(site, self.sites.each_ref()).fence_auth.is_left_alone()
     }
 
     /// Whether the agent raises the revision of a site that becomes active, or tries to.
@@ -507,7 +526,7 @@ mod tests {
             ..CredentialFiles::default()
         };
         Site {
-            fence_switches_auth: false,
+            fence_auth: FenceAuth::LeftAlone,
             name: name.to_owned(),
             endpoints: vec![format!("https://{name}.example:2379")],
             credentials,

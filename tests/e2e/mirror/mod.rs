@@ -19,12 +19,13 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use quorate::api::mirror::EtcdMirrorStatus;
 use quorate::api::replacement::Phase;
 use quorate::api::{EtcdCluster, EtcdMirror};
+use quorate_client::auth::is_on;
 use quorate_client::connect::connect;
 use quorate_etcd::address::ClientIdentity;
 use serde_json::{Value, json};
 
-use crate::replace;
 use crate::support::{self, Story, eventually, measured, processes, quorate, story};
+use crate::{replace, users};
 
 type Keys = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -242,7 +243,8 @@ async fn told_and_stopped(story: &Story) {
     change(story, json!({"prefixes": ["k/"]})).await;
     eventually("the fence is lifted, and auth is off", async || {
         let status = story.cluster_named("second").await.status?;
-        (status.fenced_by.is_empty() && status.auth.as_deref() != Some("Fence")).then_some(())
+        let has_auth = is_on(&users::root(story, "second").await?).await.ok()?;
+        (status.fenced_by.is_empty() && !has_auth).then_some(())
     })
     .await;
     change(story, json!({"active": "b"})).await;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use etcd_client::{Permission, PutOptions};
-use quorate_mirror::agent::config::{AgentConfig, ClientsRestart, Fence, Revisions};
+use quorate_client::auth::is_on;
+use quorate_mirror::agent::config::{AgentConfig, ClientsRestart, Fence, FenceAuth, Revisions};
 use quorate_mirror::agent::status::{AgentStatus, Confirmation, ProblemReason};
 use quorate_mirror::config::MirrorId;
 use quorate_mirror::store::checkpoint::SiteRecord;
@@ -276,11 +277,29 @@ async fn an_edit_that_waits_for_approval_closes_no_key() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promotion_leaves_auth_on_that_no_fence_has_turned_on() {
     let (pair, mut file) = as_root().await;
-    file.change(|config| config.sites.iter_mut().for_each(|site| site.fence_switches_auth = true));
+    file.change(|config| config.sites.iter_mut().for_each(|site| site.fence_auth = FenceAuth::OnAndOff));
     let agent = Mirror::by_file(&file.path());
     until_writable(&pair.target, "/k/absent", false).await;
     until_it_says(&agent, "that it follows", follows("a")).await;
     file.change(|config| "b".clone_into(&mut config.active));
     until_it_says(&agent, "that it has switched", follows("b")).await;
     assert!(may_write(&pair.target, "/k/new").await && !may_write(&pair.target, "/other").await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_agent_turns_its_auth_off_when_the_mirror_is_narrowed() {
+    let (pair, mut file) = as_root().await;
+    pair.target.client().await.auth_disable().await.unwrap();
+    let has_auth = async || is_on(&pair.target.client().await).await.unwrap();
+    file.change(|config| config.sites.iter_mut().for_each(|site| site.fence_auth = FenceAuth::OnAndOff));
+    let agent = Mirror::by_file(&file.path());
+    until("the fence has turned auth on", has_auth).await;
+    until_it_says(&agent, "that it follows", follows("a")).await;
+
+    file.change(|config| {
+        config.mappings = vec![["a", "b"].map(|site| (site.to_owned(), "/k/".to_owned())).into()];
+        config.sites.iter_mut().for_each(|site| site.fence_auth = FenceAuth::OnlyOff);
+    });
+    until("auth is off", async || !has_auth().await).await;
+    until("the fence is lifted", async || own(&pair.target, "fence").await.is_none()).await;
 }

@@ -25,6 +25,7 @@ use quorate_mirror::switchover::{loss, steps};
 use quorate_mirror::verify::{TargetState, verify_sites};
 use quorate_real_etcd::programs::until;
 use quorate_real_etcd::{Etcd, Pair, Settings, Side};
+use quorate_report::mirror::config::FenceAuth;
 use quorate_support::size::minors;
 use tempfile::TempDir;
 
@@ -634,7 +635,7 @@ fn writers(etcd: &Etcd, secrets: &TempDir) -> Writers {
         client_role: None,
         spans: vec![Span::of_prefix(b"/k/")],
         is_default: false,
-        turns_auth_on: false,
+        auth: FenceAuth::LeftAlone,
     }
 }
 
