@@ -8,7 +8,7 @@ commonAnnotations: {}
 # The spec of the EtcdCluster, such as {replicas: 3, storage: {size: 8Gi}}.
 cluster: {}
 # The specs of EtcdUsers by name, without clusterRef, such as {shop: {permissions: [{prefix: /shop/}]}}. The Secret of that user is shop-etcd.
-# The cluster consents to their prefixes, unless cluster.access.namespaces lists this namespace.
+# The cluster consents to their prefixes, unless cluster.access.namespaces lists this namespace. Users turn auth on, unless cluster.auth.enabled is set.
 users: {}
 
 backups:

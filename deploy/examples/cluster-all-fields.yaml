@@ -167,14 +167,15 @@ spec:
       renewBefore: 720h
       leafLife: 8760h
       authorityLife: 87600h
-  auth:
-    # true: users and roles of etcd decide who may read and write what; a user is a certificate's common name.
-    enabled: false
-    # Signed tokens, so that logins survive a restart.
-    # jwt:
-    #   secretRef: {name: main-jwt}
-    #   signMethod: RS256
-    #   ttl: 10m
+  # auth:
+  #   # Users and roles of etcd decide who may read and write what; a user is a certificate's common name.
+  #   # Without this field, a new cluster has auth if access lists namespaces, and any other keeps what it has.
+  #   enabled: true
+  #   # Signed tokens, so that logins survive a restart.
+  #   jwt:
+  #     secretRef: {name: main-jwt}
+  #     signMethod: RS256
+  #     ttl: 10m
   # For clients outside the Kubernetes cluster.
   # access:
   #   # Beside those of the Services, in the certificates that members serve.

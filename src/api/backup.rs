@@ -249,6 +249,9 @@ pub struct BackupStatus {
     /// The last test whether a backup can be restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
+    /// The store's claim, which cannot be deleted while the EtcdCluster has deletionProtection. Only a schedule has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protected_claim: Option<String>,
     /// The reason for the current state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,

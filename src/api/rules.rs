@@ -408,7 +408,8 @@ pub(crate) fn tls_waits_for_the_operator() -> Rule {
 pub(crate) fn handover_stays_with_guests() -> Rule {
     Rule::new(
         "!has(oldSelf.status) || !has(oldSelf.status.handover) || !has(oldSelf.spec.handover) || (has(self.spec.handover) && \
-         self.spec.version == oldSelf.spec.version && self.spec.auth.enabled == oldSelf.spec.auth.enabled && \
+         self.spec.version == oldSelf.spec.version && (!has(self.spec.auth.enabled) || \
+         self.spec.auth.enabled == (has(oldSelf.spec.auth.enabled) ? oldSelf.spec.auth.enabled : has(oldSelf.status.authRequired))) && \
          has(self.spec.auth.jwt) == has(oldSelf.spec.auth.jwt))",
     )
     .message(
@@ -506,7 +507,7 @@ pub(crate) fn rotation_leaves_time() -> Rule {
 }
 
 pub(crate) fn auth_needs_certificates() -> Rule {
-    Rule::new("!self.auth.enabled || self.tls.mode != 'Disabled'").message(
+    Rule::new("!has(self.auth.enabled) || !self.auth.enabled || self.tls.mode != 'Disabled'").message(
         "auth.enabled needs certificates, because their common names are etcd's users, but tls.mode is Disabled. Set \
          auth.enabled to false, or create a new EtcdCluster with tls.mode OperatorManaged.",
     )

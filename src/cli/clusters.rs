@@ -68,10 +68,13 @@ pub(crate) async fn list_clusters(
         objects.extend(page.items);
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => parameters = parameters.continue_token(&token),
-            None => break,
+            None => return Ok(objects),
         }
     }
-    Ok(objects)
+    Err(Problem::Other(format!(
+        "the list of EtcdClusters has not ended after {} objects; choose one namespace with -n",
+        objects.len()
+    )))
 }
 
 pub(crate) fn parse_cluster(object: &DynamicObject) -> anyhow::Result<EtcdCluster> {

@@ -35,7 +35,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
     let cluster = clusters::read_cluster(&host, &arguments.name).await?;
     let users = list_users(&host, &cluster).await?;
-    let locked_out = if cluster.spec.auth.enabled {
+    let locked_out = if cluster.wants_auth() {
         Vec::new()
     } else {
         locked_out(&cluster, &users, &pods_with_shared_secret(&host, &cluster).await)
@@ -43,9 +43,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if arguments.output.is_json() {
         let row = |user: &EtcdUser| json!({"namespace": user.namespace(), "name": user.name_any(), "spec": user.spec, "status": user.status});
         let users: Vec<_> = users.iter().map(row).collect();
-        arguments.output.json(
-            &json!({"auth": cluster.spec.auth.enabled, "users": users, "lockedOutByAuth": locked_out}),
-        )?;
+        arguments
+            .output
+            .json(&json!({"auth": cluster.wants_auth(), "users": users, "lockedOutByAuth": locked_out}))?;
     } else {
         let style = Style { ascii: true, width: terminal::width(), ..terminal::default_style() };
         terminal::print(&render_users(&cluster, &users, &locked_out, &style))?;

@@ -7,6 +7,15 @@ use serde::{Deserialize, Serialize};
 /// The role with this prefix marks the user and the role that follow it as Quorate's.
 pub const MARKER: &str = "quorate.dev/owns/";
 
+/// Begins the name of a mirror's key that exists while its fence has auth on. The name of the applications' user follows.
+pub const FENCE_AUTH: &str = "auth/";
+
+/// The user for whom a mirror's fence has turned auth on, if this key records that.
+pub fn fence_auth_user(key: &[u8]) -> Option<&str> {
+    let (_id, name) = str::from_utf8(key).ok()?.strip_prefix("/__quorate/mirror/")?.split_once('/')?;
+    name.strip_prefix(FENCE_AUTH)
+}
+
 /// The names of the users and roles that these roles mark.
 pub fn marked_names<'a>(roles: impl IntoIterator<Item = &'a String>) -> impl Iterator<Item = &'a str> {
     roles.into_iter().filter_map(|role| role.strip_prefix(MARKER)).filter(|name| name.contains('/'))

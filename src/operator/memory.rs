@@ -150,6 +150,14 @@ impl Memory {
         })
     }
 
+    pub(crate) fn members_without_secret(&self, uid: &str) -> BTreeSet<String> {
+        self.read(uid, |state| Some(state.members_without_secret.clone())).unwrap_or_default()
+    }
+
+    pub(crate) fn set_members_without_secret(&self, uid: &str, members: BTreeSet<String>) {
+        self.change(uid, |state| state.members_without_secret = members);
+    }
+
     pub(crate) fn note_users_synced(&self, uid: &str, cluster: ClusterId) {
         self.change(uid, |state| {
             state.users_synced = Some(cluster);

@@ -34,6 +34,8 @@ pub(crate) struct ObjectState {
     // Of an EtcdCluster.
     /// Names of volumes that existed when they were to be created.
     pub(crate) taken_claims: BTreeSet<String>,
+    /// Former members that are known to have no Secret.
+    pub(crate) members_without_secret: BTreeSet<String>,
     /// Writes that the apiserver has refused.
     pub(crate) refusals: Refusals<Finding>,
     /// The highest (term, index) seen of each member. The marks are kept here because the status is written only rarely.

@@ -85,7 +85,8 @@ impl<'a> Cluster<'a> {
             Work::Auth => credentials
                 .auth
                 .is_some_and(|auth| {
-                    desired.tls() && matches!(auth, Auth::Unfinished | Auth::On) != desired.spec.auth.enabled
+                    let is_on = matches!(auth, Auth::Unfinished | Auth::On);
+                    desired.tls() && desired.spec.auth.enabled.is_some_and(|enabled| enabled != is_on)
                 })
                 .then_some((Some(Reason::AuthPending), "The change of spec.auth.enabled")),
             Work::Pods => members

@@ -125,6 +125,8 @@ pub const MIRROR_UID: &str = "quorate.dev/mirror-uid";
 pub const CONFIG: &str = "quorate.dev/config";
 /// Annotation on an EtcdCluster: namespaces whose EtcdMirrors may use it, separated by commas; `*` means all.
 pub(crate) const ALLOW_MIRRORS_FROM: &str = "quorate.dev/allow-mirrors-from";
+/// Annotation on an EtcdCluster: with `true`, new EtcdUsers get credentials although etcd does not enforce their permissions yet.
+pub const MIGRATE_USERS: &str = "quorate.dev/migrate-users";
 /// Annotation on an EtcdMirror: a new value requests a comparison of source and target.
 pub const VERIFY: &str = "quorate.dev/verify";
 /// Annotation on an EtcdMirror: a new value requests a scan. The hash of a plan approves that plan.

@@ -40,8 +40,7 @@ fn blocked_by_write(inputs: Inputs, ensure: &Ensure) -> (Blocks, &'static str) {
         // A policy may refuse the annotation about the loaded files, and the restart may be the remedy.
         Ensure::Annotate { annotation: names::LOADED_FILES, .. }
         | Ensure::DeleteCanary { .. }
-        | Ensure::EndAlias { .. }
-        | Ensure::EndAddress { .. }
+        | Ensure::Delete { .. }
         | Ensure::Grow { .. } => NOTHING,
         Ensure::Patch { .. } if ensure.is_metadata_patch() => NOTHING,
         Ensure::Annotate { .. } => (Blocks::Restarts, "annotates a member's Pod"),

@@ -6,6 +6,7 @@ use kube::api::{DeleteParams, ListParams};
 use quorate::api::EtcdCluster;
 use serde_json::json;
 
+use crate::handover::old::{shell, try_shell};
 use crate::support::{Story, dial, eventually, identities, kubectl, story};
 
 async fn pod_names(story: &Story) -> Vec<String> {
@@ -21,24 +22,31 @@ async fn adopt(story: &Story) {
 async fn a_protected_cluster_is_not_deleted_and_a_deleted_one_comes_back_with_its_ca() {
     story("protected", async |story| {
         story.create(json!({"replicas": 1, "deletionProtection": true})).await;
-        let (before, client) = (identities(&story.healthy().await), story.identity().await);
+        story.healthy().await;
+        let client = story.identity().await;
         story.write("kept-", 10).await;
         let refused = story.api::<EtcdCluster>().delete("main", &DeleteParams::default()).await.unwrap_err();
         assert!(refused.to_string().contains("spec.deletionProtection is true"), "{refused}");
         let namespaces = kube::Api::<k8s_openapi::api::core::v1::Namespace>::all(story.client.clone());
         let refused = namespaces.delete(&story.namespace, &DeleteParams::default()).await.unwrap_err();
         assert!(refused.to_string().contains("of the EtcdCluster main is true"), "{refused}");
+        claims_are_protected(story).await;
+        let before = identities(&story.healthy().await);
 
         story.patch(json!({"deletionProtection": false})).await;
+        let unprotected = "kubectl delete pvc --all --dry-run=server";
+        eventually("the claims may be deleted", async || try_shell(story, unprotected).await.0.then_some(()))
+            .await;
+        shell(story, "kubectl delete -f deploy/examples/backup.yaml --cascade=foreground").await;
         kubectl(&["-n", &story.namespace, "delete", "ec", "main", "--cascade=foreground"]);
         story.create(json!({"replicas": 1})).await;
         let asked = story.condition("Stalled", "ForeignVolume").await;
-        assert!(asked.contains("main-0") && asked.contains("spec.storage.existingVolumes"), "{asked}");
+        assert!(asked.contains("main-1") && asked.contains("spec.storage.existingVolumes"), "{asked}");
         assert_eq!(pod_names(story).await, [""; 0]);
 
         adopt(story).await;
         assert_eq!(identities(&story.healthy().await), before);
-        let mut etcd = dial(&story.addresses().await["main-0"], Some(&client)).await;
+        let mut etcd = dial(&story.addresses().await["main-1"], Some(&client)).await;
         assert_eq!(etcd.get("kept-9", None).await.unwrap().count(), 1, "with the earlier certificate");
 
         kubectl(&["-n", &story.namespace, "delete", "ec,pvc", "--all"]);
@@ -48,6 +56,19 @@ async fn a_protected_cluster_is_not_deleted_and_a_deleted_one_comes_back_with_it
         eventually("the CA is gone with the volumes", has_none).await;
     })
     .await;
+}
+
+/// The operator still deletes the claim of a member that has left, and with it that member's Secret.
+async fn claims_are_protected(story: &Story) {
+    shell(story, "kubectl apply -f deploy/examples/backup.yaml; kubectl wait ebs/main --for=condition=Ready --timeout=4m").await;
+    let (is_deleted, said) = try_shell(story, "kubectl delete pvc --all --wait=false").await;
+    assert!(!is_deleted && said.contains("the volume of a member") && said.contains("its backups"), "{said}");
+
+    story.patch(json!({"repair": {"keepOldData": "1s"}})).await;
+    shell(story, "quorate replace main main-0 --wait").await;
+    shell(story, "kubectl wait pvc/main-0 secret/main-0-tls --for=delete --timeout=4m").await;
+    story.healthy().await;
+    assert_eq!(story.count("main-1", "kept-").await, 10);
 }
 
 /// The quota holds the scale-up where a volume waits for its member.

@@ -155,6 +155,16 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
     story.create(json!({"version": "3.6.16", "auth": {"enabled": true}, "access": access})).await;
     users::apply(story, story, "app", json!({"permissions": [{"prefix": "/app/"}]})).await;
     users::until(story, "app", "Healthy").await;
+    let open = json!({"namespaces": [{"name": story.namespace, "prefixes": ["/app/"]}]});
+    story.create_named("open", json!({"replicas": 1, "access": open})).await;
+    users::apply(
+        story,
+        story,
+        "open",
+        json!({"clusterRef": {"name": "open"}, "permissions": [{"prefix": "/app/"}]}),
+    )
+    .await;
+    users::until(story, "open", "NotEnforced").await;
     let set_up = "grep -v ignore: deploy/examples/mirror-to-standby.yaml | kubectl apply -f -
         sed 's/continuous: false/continuous: true/' deploy/examples/backup.yaml | kubectl apply -f -
         kubectl wait ec/standby --for=condition=AllMembersHealthy --timeout=5m";
@@ -176,6 +186,7 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
         works_with(story, tag).await;
         assert_eq!(lasting_state(story).await, before, "with {tag}");
         assert!(may_write(story, "standby").await, "with {tag} the target's clients are locked out");
+        open_cluster_serves_its_clients(story).await;
     };
     let roll_back = command_of_the_guide("helm upgrade", "/dev/null");
     let changes = async {
@@ -230,9 +241,22 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
     install(story, "deploy", "image.tag=").await;
     works_with(story, CURRENT).await;
     the_upgraded_mirror_switches_as_the_guide_says(story).await;
+    // `kubectl replace` drops the `false` that the previous CRD has stored.
+    let without_auth = r#"kubectl patch ec open --type=merge -p '{"spec": {"auth": null}}'
+        kubectl wait ec/open --for=jsonpath='{.status.observedGeneration}'=2 --timeout=2m
+        kubectl wait eu/open --for=condition=Ready=False --timeout=2m"#;
+    shell(story, without_auth).await;
+    open_cluster_serves_its_clients(story).await;
     measured(&format!(
         "two upgrades, a rollback and a refused one of Quorate: no restart, and none of {without_failure} writes failed"
     ));
+}
+
+/// The cluster without auth keeps serving its EtcdUser, and clients of the HTTP gateway.
+async fn open_cluster_serves_its_clients(story: &Story) {
+    assert!(users::gateway_answers(story, "open").await, "clients of the gateway are locked out");
+    let fields = users::secret(story, "open-etcd").await.unwrap();
+    users::client(story, "open", &fields).await.unwrap().put("/app/key", "", None).await.unwrap();
 }
 
 /// Whether the cluster's client Secret may write a mirrored key. etcd also checks the branch that it does not take.
@@ -263,8 +287,8 @@ async fn works_with(story: &Story, tag: &str) {
     })
     .await;
     shell(story, "kubectl delete pdb main; kubectl wait pdb/main --for=create --timeout=2m").await;
-    story.healthy().await;
-    users::until(story, "app", "Healthy").await;
+    let has_hole = story.healthy().await.version.unwrap().resolved == "3.6.16";
+    users::until(story, "app", if has_hole && tag == CURRENT { "NotEnforced" } else { "Healthy" }).await;
     let ready = "kubectl wait em/dc ebs/main --for=condition=Ready --timeout=5m
         kubectl wait ebs/main --for=condition=ChangesKept --timeout=5m
         kubectl wait ec --all --for=condition=UpToDate --timeout=0";
@@ -311,6 +335,9 @@ async fn advised_edit_closes_the_hole(story: &Story, fields: &users::Fields) {
     let alerts = || operator.metrics().keys().any(|series| series.contains(r#"affects_users="true""#));
     assert!(read().await.iter().any(|key| key.starts_with("/other/")), "etcd 3.6.16 has no hole");
     assert!(alerts());
+    users::apply(story, story, "new", json!({"permissions": [{"prefix": "/app/"}]})).await;
+    assert!(users::until(story, "new", "NotEnforced").await.contains("spec.version"));
+    assert_eq!(users::secret(story, "new-etcd").await, None);
     shell(story, "kubectl wait ec/main --for=condition=AllMembersHealthy --timeout=5m").await;
     let status = shell(story, "quorate status main").await;
     let (_, doctor) = try_shell(story, "quorate doctor main --interval=1s").await;
@@ -322,6 +349,7 @@ async fn advised_edit_closes_the_hole(story: &Story, fields: &users::Fields) {
     shell(story, "kubectl wait ec/main --for=condition=UpToDate --timeout=8m").await;
     story.healthy().await;
     assert_eq!(read().await, ["/app/000000"]);
+    users::until(story, "new", "Healthy").await;
     let status = shell(story, "quorate status main").await;
     assert!(!status.contains("Defect") && !alerts());
 }

@@ -148,6 +148,12 @@ async fn a_member_gets_auth_as_its_spec_says_and_leases_only_if_wanted() {
         let (_, output) = fetch(&on, &file, &["--quota=100000000", "--auth-user=other"]);
         assert!(output.contains("The user other has no role in the backup"), "{output}");
 
+        let kept = ["--quota=100000000", "--kept-auth-user=other"];
+        let (_, output) = fetch(&on, &file, &kept);
+        assert!(output.contains("Auth is on.") && output.contains("The user other has no role"), "{output}");
+        let (_, output) = fetch(&off, &file, &kept);
+        assert!(output.contains("Auth is off."), "{output}");
+
         let (code, output) = fetch(&on, &file, &["--quota=100000000", "--drop-leases"]);
         assert!(code == Some(0) && output.contains("is turned OFF"), "{output}");
         etcd.restore(file.to_str().unwrap(), &RAISED).await;

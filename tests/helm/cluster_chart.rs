@@ -47,7 +47,9 @@ fn specs_arrive_unchanged_and_every_object_has_the_common_metadata() {
     let main = json!({"name": "main"});
     let mut with_consent = cluster;
     with_consent["access"] = json!({"namespaces": [{"name": "db", "prefixes": ["/ü/"]}]});
+    with_consent["auth"]["enabled"] = json!(true);
     assert_eq!(all["EtcdCluster db main"]["spec"], with_consent);
+    with_consent["auth"]["enabled"] = json!(false);
     let users = json!({"app": {"permissions": [{"prefix": "/other/"}]}});
     let own_consent = render(&json!({"cluster": with_consent, "users": users})).unwrap();
     assert_eq!(own_consent["EtcdCluster db shop-etcd"]["spec"], with_consent);

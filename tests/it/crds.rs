@@ -233,9 +233,7 @@ fn an_empty_spec_becomes_the_documented_defaults() {
     let defaulted = kube_cel::apply_defaults(&schema(), &object);
     expect![[r#"
         {
-          "auth": {
-            "enabled": false
-          },
+          "auth": {},
           "compaction": {
             "mode": "Periodic",
             "retention": "1h"

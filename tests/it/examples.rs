@@ -122,7 +122,9 @@ fn the_first_example_has_nine_lines() {
 
 #[test]
 fn the_example_with_all_fields_has_the_default_values() {
-    let object = yaml(&read("cluster-all-fields.yaml"));
+    let mut object = yaml(&read("cluster-all-fields.yaml"));
+    // No field of `auth` has a stored default.
+    object["spec"]["auth"] = json!({});
     let empty = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": "a"}, "spec": {}});
     assert_eq!(object.get("spec"), apply_defaults(&schema(), &empty).get("spec"));
 }

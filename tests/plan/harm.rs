@@ -53,8 +53,7 @@ fn written(plan: &Plan) -> Vec<String> {
         | Ensure::Disconnect { .. }
         | Ensure::CreateCanary { .. }
         | Ensure::DeleteCanary { .. }
-        | Ensure::EndAlias { .. }
-        | Ensure::EndAddress { .. }
+        | Ensure::Delete { .. }
         | Ensure::Resize { .. }
         | Ensure::Revocations(_)
         | Ensure::Auth(_) => None,
@@ -308,14 +307,17 @@ fn auth_that_was_turned_on_by_hand_is_finished() {
 }
 
 #[test]
-fn the_auth_of_a_fence_is_left_on() {
-    let turns_off = |auth: Auth| {
+fn auth_is_turned_off_only_by_a_written_false_or_after_its_fence() {
+    let turns_off = |spec: Value, auth: Auth| {
         let mut found = healthy();
         found.credentials.auth = Some(auth);
         found.record.plain_peer_port = Some(2380);
-        plan(&with_secrets(&json!({})), &found).ensure.contains(&Ensure::Auth(false))
+        plan(&with_secrets(&spec), &found).ensure.contains(&Ensure::Auth(false))
     };
-    assert!(turns_off(Auth::On) && !turns_off(Auth::ForFence));
+    let off = || json!({"auth": {"enabled": false}});
+    assert!(turns_off(off(), Auth::On) && !turns_off(json!({}), Auth::On));
+    assert!(!turns_off(off(), Auth::ForFence) && !turns_off(json!({}), Auth::ForFence));
+    assert!(turns_off(json!({}), Auth::LeftByFence));
 }
 
 #[test]

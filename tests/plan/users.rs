@@ -261,14 +261,10 @@ fn the_secret_loses_only_fields_that_the_operator_wrote_and_a_revoked_password()
             metadata: serde_json::from_value(json!({"managedFields": managed})).unwrap(),
             ..Secret::default()
         };
-        let removed = |is_revoked| {
-            let user = user("shop", "app", &json!([]));
-            let patch = secret::manifest(&user, Some(&observed), &[].into(), is_revoked).unwrap();
-            patch["data"].as_object().unwrap().keys().cloned().collect::<Vec<_>>()
-        };
-        assert_eq!(removed(false), all[..own]);
+        let patch = secret::manifest(&user("shop", "app", &json!([])), Some(&observed), &[].into()).unwrap();
+        let removed: Vec<&String> = patch["data"].as_object().unwrap().keys().collect();
         let expected = all.into_iter().filter(|key| all[..own].contains(key) || *key == "password");
-        assert_eq!(removed(true), expected.collect::<Vec<_>>());
+        assert_eq!(removed, expected.collect::<Vec<_>>());
     }
 }
 
@@ -336,7 +332,7 @@ fn only_the_namespace_over_its_budget_loses_writes() {
 
 #[test]
 fn what_etcd_cannot_keep_apart_and_a_budget_without_effect_are_in_the_status() {
-    let present = InEtcd::Present { cluster_id: "1".to_owned(), is_enforced: true, is_fenced: false };
+    let present = InEtcd::Present { cluster_id: "1".to_owned(), gap: None, is_fenced: false };
     let (usual, leased) = (UserChecks::default(), |leased| Some(Size { bytes: 1, leased }));
     for (password, circumstances, reason, words) in [
         (true, usual, "Healthy", None),
@@ -368,7 +364,7 @@ fn what_etcd_cannot_keep_apart_and_a_budget_without_effect_are_in_the_status() {
 
 #[test]
 fn a_user_does_not_become_ready_before_the_members_accept_its_ca() {
-    let present = InEtcd::Present { cluster_id: "1".to_owned(), is_enforced: true, is_fenced: false };
+    let present = InEtcd::Present { cluster_id: "1".to_owned(), gap: None, is_fenced: false };
     let (mut app, now) = (user("shop", "app", &json!([{"prefix": "/shop/"}])), Timestamp::UNIX_EPOCH);
     let unknown = Acceptance::Unknown;
     for (acceptance, reason) in [
@@ -389,7 +385,7 @@ fn a_user_does_not_become_ready_before_the_members_accept_its_ca() {
 
 #[test]
 fn a_new_certificate_is_not_ready_because_the_one_before_was() {
-    let present = InEtcd::Present { cluster_id: "1".to_owned(), is_enforced: true, is_fenced: false };
+    let present = InEtcd::Present { cluster_id: "1".to_owned(), gap: None, is_fenced: false };
     let outage = InEtcd::Unknown(Obstacle::Unreachable("no leader".to_owned()));
     let (mut app, now) = (user("shop", "app", &json!([{"prefix": "/shop/"}])), Timestamp::UNIX_EPOCH);
     app.metadata.generation = Some(1);

@@ -150,7 +150,9 @@ impl AuthStoreClient for Connection {
     }
 
     fn is_auth_on(&self) -> Asked<'_, Result<bool, NoAnswer>> {
-        Box::pin(self.send(false, "auth status", |world| Ok(world.users.etcd.is_enabled)))
+        Box::pin(self.send(false, "auth status", |world| {
+            Ok(world.users.etcd.is_enabled || world.users.bug == Some(ClientBug::AssumesAuth))
+        }))
     }
 
     fn auth_revision(&self) -> Asked<'_, Option<u64>> {

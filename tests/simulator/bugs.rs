@@ -407,6 +407,18 @@ fn forgets_the_certificates_of_later_members(desired: &Desired, observed: &Obser
     good
 }
 
+fn deletes_the_secret_of_a_member(desired: &Desired, observed: &Observed) -> Plan {
+    let mut good = plan(desired, observed);
+    let secrets = observed.record.members.keys().map(|member| names::member_certificate(member));
+    let found = secrets.filter_map(|name| Some((observed.credentials.uids.get(&name)?.clone(), name)));
+    good.ensure.extend(found.take(1).map(|(uid, name)| Ensure::Delete {
+        kind: ObjectKind::Secret,
+        name,
+        uid,
+    }));
+    good
+}
+
 /// For an edit it restarts the leader without moving the leadership first.
 fn restarts_the_leader(desired: &Desired, observed: &Observed) -> Plan {
     let mut good = plan(desired, observed);
@@ -605,6 +617,13 @@ pub(crate) const BUGS: &[Bug] = &[
         seed: 50,
         theme: None,
         planner: forgets_the_certificates_of_later_members,
+    },
+    Bug {
+        rule: "I-11 belongings",
+        what: "deletes the Secret of a member that stays",
+        seed: 50,
+        theme: None,
+        planner: deletes_the_secret_of_a_member,
     },
     Bug {
         rule: "I-11 belongings",

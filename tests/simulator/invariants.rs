@@ -216,6 +216,7 @@ pub(crate) fn before_write(world: &mut World, request: &Request) {
         ("POST", "Pod") if request.evicts => restarts(world, request, &truth),
         ("DELETE", "Pod") => deletes_pod(world, request, &truth),
         ("DELETE", "PersistentVolumeClaim") => deletes_volume(world, request, &truth),
+        ("DELETE", "Secret") if is_of_former_member(world, &request.object(), &truth) => {}
         ("DELETE", "Secret" | "Service" | "ConfigMap") => {
             world.violate("I-11 belongings", "deletes what members need");
         }
@@ -463,6 +464,12 @@ fn asked_for(world: &World, id: MemberId) -> bool {
     world.api.all("EtcdMemberReplacement").any(|replacement| {
         replacement["status"]["memberID"] == id.to_string() && replacement["status"]["volume"] == "Keep"
     })
+}
+
+/// Whether a Secret is that of a member which is not listed, and has no Pod.
+fn is_of_former_member(world: &World, secret: &str, truth: &Truth) -> bool {
+    let member = secret.strip_suffix("-tls");
+    member.is_some_and(|member| !truth.names().contains(member) && world.api.get("Pod", member).is_none())
 }
 
 fn deletes_volume(world: &mut World, request: &Request, truth: &Truth) {

@@ -80,4 +80,59 @@ spec:
     selector: {}
     parameterNotFoundAction: Allow
   validationActions: [Deny]
+{{- /*
+The operator deletes only claims that are unbound, or of a failed bootstrap, or of a member that has left. A learner's claim is not protected,
+because its deletion is the remedy for one that keeps crashing.
+*/}}
+{{- $ofMember := "params.?spec.?deletionProtection.orValue(false) && params.?status.?clusterID.hasValue() && params.status.?members.orValue([]).exists(member, member.name == oldObject.metadata.name && !member.?joining.orValue(false))" }}
+{{- $ofSchedule := "params.?status.?protectedClaim.orValue('') == oldObject.metadata.name" }}
+{{- range list
+  (dict "name" "member-claim" "kind" "EtcdCluster" "isProtected" $ofMember "cluster" "params.metadata.name" "what" "the volume of a member")
+  (dict "name" "backup-claim" "kind" "EtcdBackupSchedule" "isProtected" $ofSchedule "cluster" "params.spec.clusterRef.name" "what" "its backups") }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ .name }}-protection.quorate.dev
+  {{- if $.Values.crds.keep }}
+  annotations:
+    helm.sh/resource-policy: keep
+  {{- end }}
+  {{- include "quorate.labels" $ }}
+spec:
+  {{- /* Otherwise no claim could be deleted while the CRD is missing. */}}
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: quorate.dev/v1alpha1
+    kind: {{ .kind }}
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [DELETE]
+        resources: [persistentvolumeclaims]
+  validations:
+    - expression: >-
+        oldObject.?status.?phase.orValue('') != 'Bound' || namespaceObject.?status.?phase.orValue('') == 'Terminating' ||
+        !({{ .isProtected }})
+      reason: Forbidden
+      messageExpression: >-
+        'spec.deletionProtection of the EtcdCluster ' + {{ .cluster }} + ' is true. To delete {{ .what }}, set it to false first.'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ .name }}-protection.quorate.dev
+  {{- if $.Values.crds.keep }}
+  annotations:
+    helm.sh/resource-policy: keep
+  {{- end }}
+  {{- include "quorate.labels" $ }}
+spec:
+  policyName: {{ .name }}-protection.quorate.dev
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+{{- end }}
 {{- end }}

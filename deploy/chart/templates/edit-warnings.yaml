@@ -82,12 +82,14 @@ spec:
       messageExpression: "object.metadata.name + ': members whose volumes have another class or access mode are replaced'"
     - expression: "!(variables.hasData && variables.new.?podTemplate.?runAsUser != variables.old.?podTemplate.?runAsUser)"
       messageExpression: "object.metadata.name + ': etcd runs as another user, who cannot use its files unless the storage driver applies fsGroup'"
-    - expression: "!(variables.hasData && variables.old.auth.enabled && !variables.new.auth.enabled)"
+    - expression: >-
+        !(variables.hasData && variables.old.auth.?enabled.orValue(oldObject.status.?authRequired.orValue(false)) &&
+        !variables.new.auth.?enabled.orValue(true))
       messageExpression: "object.metadata.name + ': auth is turned off, so every client can read and write all keys'"
     - expression: "!(variables.hasData && variables.new.storage.onDelete == 'Delete' && variables.old.storage.onDelete != 'Delete')"
       messageExpression: "object.metadata.name + ': its volumes will be deleted with it'"
     - expression: "!(variables.hasData && variables.old.?deletionProtection.orValue(false) && !variables.new.?deletionProtection.orValue(false))"
-      messageExpression: "object.metadata.name + ': it is no longer protected from deletion, nor is its namespace'"
+      messageExpression: "object.metadata.name + ': it is no longer protected from deletion, nor are its namespace and its volumes'"
     - expression: "!(variables.hasData && variables.new.state == 'Hibernated' && variables.old.state != 'Hibernated')"
       messageExpression: "object.metadata.name + ': all members stop'"
     - expression: >-

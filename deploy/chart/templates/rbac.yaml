@@ -84,8 +84,7 @@
   - apiGroups: [batch]
     resources: [jobs]
     verbs: [delete]
-  # Any Secret by its name; none can be listed. None is deleted: OwnerReferencesPermissionEnforcement asks for that verb when the members' volumes
-  # become owners of the CA.
+  # Any Secret by its name; none can be listed. Only those of former members are deleted.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, patch, delete]

@@ -21,6 +21,10 @@
 {{- $consents = append $consents (dict "name" $.Release.Namespace "prefixes" (uniq .)) }}
 {{- $cluster = set $cluster "access" (set ($cluster.access | default dict) "namespaces" $consents) }}
 {{- end }}
+{{- /* Without auth, users get no credentials. */}}
+{{- if and .Values.users (not (hasKey ($cluster.auth | default dict) "enabled")) }}
+{{- $cluster = set $cluster "auth" (set ($cluster.auth | default dict) "enabled" true) }}
+{{- end }}
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 {{ include "quorate-cluster.metadata" (dict "root" . "name" $name "annotations" (dict "quorate.dev/chart" .Template.BasePath)) }}

@@ -279,8 +279,8 @@ pub struct EtcdClusterSpec {
     #[serde(default)]
     pub paused: bool,
 
-    /// Whether Kubernetes refuses to delete this EtcdCluster and its namespace, by the ValidatingAdmissionPolicies that are installed
-    /// with the CRDs. Default: false. An edit takes effect at once.
+    /// Whether Kubernetes refuses to delete this EtcdCluster, its namespace, and the claims of its members and of its backup schedules,
+    /// by the ValidatingAdmissionPolicies that are installed with the CRDs. Default: false. An edit takes effect at once.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deletion_protection: bool,
 }
@@ -359,26 +359,44 @@ fn default_resources() -> ResourceRequirements {
 }
 
 impl EtcdClusterSpec {
-    /// Whether auth is on and some namespace may have EtcdUsers, so that tenants rely on etcd's permissions.
+    /// Whether auth is to be on. Without `auth.enabled`, a new cluster with tenants starts with auth, and any other keeps what it has.
+    pub fn wants_auth(&self, status: Option<&EtcdClusterStatus>) -> bool {
+        if let Some(enabled) = self.auth.enabled {
+            return enabled;
+        }
+        let had_auth = status.is_some_and(|status| {
+            status.auth_required || matches!(status.auth.as_deref(), Some("Enabled" | "Unfinished"))
+        });
+        let is_new = status.is_none_or(|status| status.bootstrap.is_none() && status.cluster_id.is_none());
+        let starts_with_auth = is_new && self.has_tenants() && self.handover.is_none();
+        self.tls.mode != TlsMode::Disabled && (had_auth || starts_with_auth)
+    }
+
+    /// Whether some namespace may have EtcdUsers.
     pub fn has_tenants(&self) -> bool {
         let consents =
             |access: &AccessSpec| !access.namespaces.is_empty() || !access.namespace_selectors.is_empty();
-        self.auth.enabled && self.access.as_ref().is_some_and(consents)
+        self.access.as_ref().is_some_and(consents)
     }
 
-    /// Whether auth is requested, or was turned on by hand.
+    /// Whether auth is wanted, or was found on.
     pub fn has_auth(&self, status: Option<&EtcdClusterStatus>) -> bool {
-        self.auth.enabled
+        self.wants_auth(status)
             || status.and_then(|status| status.auth.as_deref()).is_some_and(|auth| auth != "Disabled")
     }
 
-    /// Whether any client can bypass auth by connecting as a peer. False during a handover, which may need that port.
+    /// Whether any client can connect as a peer, which bypasses auth. False during a handover, which may need that port.
     pub fn has_open_peer_port(&self) -> bool {
-        self.auth.enabled && self.handover.is_none() && self.tls.plain.contains(&Plain::Peers)
+        self.handover.is_none() && self.tls.plain.contains(&Plain::Peers)
     }
 }
 
 impl EtcdCluster {
+    /// Whether auth is to be on; see [`EtcdClusterSpec::wants_auth`].
+    pub fn wants_auth(&self) -> bool {
+        self.spec.wants_auth(self.status.as_ref())
+    }
+
     /// The TLS mode with which clients reach every member. After TLS is turned on, it is Disabled until all members have certificates.
     pub fn served_tls(&self) -> TlsMode {
         let port = self.status.as_ref().and_then(|status| status.plain_peer_port);

@@ -132,6 +132,9 @@ pub struct EtcdClusterStatus {
     /// or Fence: on only while a mirror's fence needs it. Absent if neither has used it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<String>,
+    /// Whether the operator keeps auth on, also if spec.auth.enabled is absent.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auth_required: bool,
     /// IDs of the mirrors whose fences keep applications from writing, as last checked. A mirror's target usually has one; kubectl quorate
     /// mirror unfence lifts one whose mirror is gone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

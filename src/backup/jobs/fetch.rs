@@ -4,6 +4,7 @@
 use std::io;
 use std::path::Path;
 
+use quorate_etcd::users::fence_auth_user;
 use quorate_etcd::version::Minor;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
@@ -41,11 +42,28 @@ pub struct RestoredMember {
     pub volume: Option<u64>,
     /// The user of applications, if auth is on.
     pub auth_user: Option<String>,
+    /// The user of applications, if auth stays on where the backup has it for more than a fence.
+    pub kept_auth_user: Option<String>,
     /// Auth stays on if a mirror's fence in the backup has turned it on for this user.
     pub fence_user: Option<String>,
     /// The last revision of the data that are discarded.
     pub above: Option<i64>,
     pub raise_to: Option<i64>,
+}
+
+impl RestoredMember {
+    /// The auth that the restored data get; `None` if it stays exactly as it is.
+    fn auth_for(&self, backup: &Snapshot) -> Option<Auth> {
+        let fence_users: Vec<&str> =
+            backup.contents.own_keys.iter().filter_map(|key| fence_auth_user(key)).collect();
+        let has_own_auth = backup.metadata.auth_enabled && fence_users.is_empty();
+        match (&self.auth_user, &self.kept_auth_user, &self.fence_user) {
+            (Some(user), ..) => Some(Auth::On { user: user.clone() }),
+            (_, Some(user), _) if has_own_auth => Some(Auth::On { user: user.clone() }),
+            (.., Some(user)) if fence_users.contains(&user.as_str()) => None,
+            _ => Some(Auth::Off),
+        }
+    }
 }
 
 pub struct Written {
@@ -155,14 +173,7 @@ impl FetchJob<'_> {
             return Err(JobError::Refused(what));
         }
         let member = self.member.as_ref();
-        let has_auth_of_fence = |user: &String| {
-            base.contents.own_keys.iter().any(|key| key.ends_with(format!("/auth/{user}").as_bytes()))
-        };
-        let auth = member
-            .filter(|member| {
-                member.auth_user.is_some() || !member.fence_user.as_ref().is_some_and(has_auth_of_fence)
-            })
-            .map(|member| member.auth_user.clone().map_or(Auth::Off, |user| Auth::On { user }));
+        let auth = member.and_then(|member| member.auth_for(base));
         let edits = Edits { drop_leases: self.drop_leases, drop_alarms: member.is_some(), auth };
         // History and free pages may be what fills the database, and a rebuild leaves them out.
         let is_large = member.is_some_and(|member| base.bytes > member.quota / 5 * 4);

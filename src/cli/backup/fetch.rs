@@ -68,6 +68,9 @@ struct Member {
     /// Auth is on, and this is the user of applications.
     #[arg(long, hide = true, requires = "quota")]
     auth_user: Option<String>,
+    /// Auth stays on if the backup has it, and this is then the user of applications.
+    #[arg(long, hide = true, requires = "quota")]
+    kept_auth_user: Option<String>,
     /// The cluster is a mirror's site. Auth stays on if the backup has a fence that has turned it on for this user.
     #[arg(long, hide = true, requires = "quota")]
     fence_user: Option<String>,
@@ -124,6 +127,7 @@ impl Fetch {
             quota,
             volume,
             auth_user,
+            kept_auth_user,
             fence_user,
             above,
             raise_to,
@@ -131,8 +135,15 @@ impl Fetch {
             new_cluster,
             await_revision,
         } = self.member.clone();
-        let member =
-            quota.map(|quota| RestoredMember { quota, volume, auth_user, fence_user, above, raise_to });
+        let member = quota.map(|quota| RestoredMember {
+            quota,
+            volume,
+            auth_user,
+            kept_auth_user,
+            fence_user,
+            above,
+            raise_to,
+        });
         let Self { version, drop_leases, member_file, .. } = *self;
         let job = FetchJob { from, request, into: &self.into, version, drop_leases, member_file, member };
         job.clean().await?;
@@ -214,8 +225,8 @@ impl Fetch {
         let state = match (before.auth_enabled, after.auth_enabled) {
             (false, false) => "Auth is off",
             (true, true) => "Auth is on",
-            (false, true) => "Auth is off in the backup, and is turned on as spec.auth.enabled says",
-            (true, false) => "Auth is on in the backup, and is turned OFF as spec.auth.enabled says",
+            (false, true) => "Auth is off in the backup, and is turned on as in the EtcdCluster",
+            (true, false) => "Auth is on in the backup, and is turned OFF as in the EtcdCluster",
         };
         let auth = (after.users() + after.roles() > 0).then(|| {
             format!(
@@ -226,13 +237,11 @@ impl Fetch {
         });
         let fate = if after.alarms == 0 { "which are left out" } else { "under which etcd refuses writes" };
         let alarms = (before.alarms > 0).then(|| format!("Alarms: {}, {fate}.", grouped(before.alarms)));
+        let granted = self.member.auth_user.as_ref().or(self.member.kept_auth_user.as_ref());
         let granted =
-            self.member.auth_user.as_ref().filter(|user| before.auth_enabled && !before.has_role(user));
-        let granted = granted.map(|user| {
-            format!(
-                "The user {user} has no role in the backup, and gets the one that spec.auth.enabled gives it."
-            )
-        });
+            granted.filter(|user| before.auth_enabled && after.has_role(user) && !before.has_role(user));
+        let granted = granted
+            .map(|user| format!("The user {user} has no role in the backup, and gets one for all keys."));
         let fences = fence_ids(result.contents.own_keys.iter().map(Vec::as_slice));
         let enforced_fence = if after.auth_enabled { fences.first() } else { None };
         let fence = enforced_fence.map(|id| {

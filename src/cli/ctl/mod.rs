@@ -95,7 +95,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             break;
         }
     }
-    let certificate_lacks_etcd_user = cluster.spec.auth.enabled
+    let certificate_lacks_etcd_user = cluster.wants_auth()
         && cluster.spec.handover.is_some()
         && cluster.status.as_ref().and_then(|status| status.auth.as_deref()).and_then(Auth::of)
             != Some(Auth::On);

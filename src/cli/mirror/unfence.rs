@@ -24,7 +24,7 @@ pub(super) async fn execute(Unfence { cluster, id, connection }: Unfence) -> any
         .into());
     }
     // The operator may not have seen the fence's auth yet, and would then take it for a user's.
-    let turns_auth_off = !read_cluster(&host, &cluster).await?.spec.auth.enabled;
+    let turns_auth_off = !read_cluster(&host, &cluster).await?.wants_auth();
     let cluster_access = ClusterAccess::open(&connection, &cluster).await?;
     let root = &cluster_access.root;
     terminal::print(&if give_back(root, &id, turns_auth_off).await? {

@@ -112,7 +112,7 @@ fn check_conditions(cluster: &EtcdCluster, report: &mut Report) {
 /// Settings that defeat auth, or that do harm with it.
 fn check_auth(cluster: &EtcdCluster, report: &mut Report) {
     let spec = &cluster.spec;
-    if !spec.auth.enabled || spec.handover.is_some() {
+    if !cluster.wants_auth() || spec.handover.is_some() {
         return;
     }
     if spec.has_open_peer_port() {
@@ -125,11 +125,7 @@ fn check_auth(cluster: &EtcdCluster, report: &mut Report) {
             "spec.compaction.mode is Disabled, and with auth only root may compact.".to_owned(),
         );
     }
-    let has_users = spec
-        .access
-        .as_ref()
-        .is_some_and(|access| access.namespaces.len() + access.namespace_selectors.len() > 0);
-    report.advice.extend((has_users && spec.auth.jwt.is_some()).then(|| SIGNED_TOKENS.to_owned()));
+    report.advice.extend((spec.has_tenants() && spec.auth.jwt.is_some()).then(|| SIGNED_TOKENS.to_owned()));
 }
 
 fn schedule_problem(schedule: &EtcdBackupSchedule, now: Timestamp) -> Option<String> {

@@ -142,7 +142,7 @@ impl Checks<'_> {
         let may_have_auth = cluster.is_none_or(|cluster| cluster.spec.has_auth(cluster.status.as_ref()));
         let defects: Vec<Defect> =
             Defect::of(version).filter(|defect| may_have_auth || !defect.bypasses_auth()).collect();
-        let has_tenants = cluster.is_some_and(|cluster| cluster.spec.has_tenants());
+        let has_tenants = cluster.is_some_and(|cluster| cluster.wants_auth() && cluster.spec.has_tenants());
         if has_tenants && defects.iter().any(|defect| defect.bypasses_auth()) {
             self.report.add(Check::OldRelease, "EtcdUsers can read each other's keys.".to_owned());
         }

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use quorate_etcd::users::FENCE_AUTH;
 use quorate_report::mirror::config::{AgentConfig, Fence, FenceAuth};
 use tokio::time::Instant;
 
@@ -17,7 +18,6 @@ use super::run::Agent;
 use crate::config::MirrorId;
 use crate::store::checkpoint::{Checkpoint, SiteRecord, SiteRole};
 use crate::store::json::to_json;
-use crate::switchover::fenced_keys::AUTH_PREFIX;
 use crate::switchover::permissions::{FenceError, Purpose, Writers};
 use crate::switchover::site::{RequestError, Site};
 
@@ -121,7 +121,7 @@ impl Agent {
 /// Whether the fence has turned auth on, and the file no longer permits that.
 async fn has_unwanted_auth(writers: &Writers, follower: &dyn Site) -> Result<bool, RequestError> {
     let (FenceAuth::OnlyOff, Some(user)) = (writers.auth, &writers.client_role) else { return Ok(false) };
-    Ok(follower.read_own_key(&format!("{AUTH_PREFIX}{user}")).await?.is_some())
+    Ok(follower.read_own_key(&format!("{FENCE_AUTH}{user}")).await?.is_some())
 }
 
 /// Whether the follower's checkpoint is of another configuration than the file.

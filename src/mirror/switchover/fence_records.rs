@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use etcd_client::{Client, Compare, CompareOp, DeleteOptions, Error, Txn, TxnOp};
 use futures::future::try_join_all;
+use quorate_etcd::users::FENCE_AUTH;
 
 use super::fence::{Closure, FenceRecord, Rest};
-use super::fenced_keys::{AUTH_PREFIX, fence_ids, list_own_keys};
+use super::fenced_keys::{fence_ids, list_own_keys};
 use crate::client::keys::read_keys;
 use crate::client::target::with_deadline;
 use crate::config::{MirrorId, claims_key};
@@ -91,7 +92,7 @@ impl Records {
             own: own?,
             others: try_join_all(ids.map(|id| StoredClosure::read(client, id))).await?,
             has_other_mirrors: !other_names.is_empty(),
-            has_enabled_auth: own_names.iter().any(|name| name.starts_with(&id.key(AUTH_PREFIX))),
+            has_enabled_auth: own_names.iter().any(|name| name.starts_with(&id.key(FENCE_AUTH))),
         })
     }
 
@@ -120,7 +121,7 @@ impl Records {
         }
         let mut then: Vec<TxnOp> = written.iter().flat_map(|stored| stored.puts()).collect();
         then.push(match update.auth_user {
-            Some(user) => TxnOp::put(id.key(&format!("{AUTH_PREFIX}{user}")), "", None),
+            Some(user) => TxnOp::put(id.key(&format!("{FENCE_AUTH}{user}")), "", None),
             None => delete_auth_keys(&id),
         });
         let revision = commit(client, when, then).await?;
@@ -147,7 +148,7 @@ impl Records {
 }
 
 fn delete_auth_keys(id: &MirrorId) -> TxnOp {
-    TxnOp::delete(id.key(AUTH_PREFIX), Some(DeleteOptions::new().with_prefix()))
+    TxnOp::delete(id.key(FENCE_AUTH), Some(DeleteOptions::new().with_prefix()))
 }
 
 /// Returns the revision of the transaction.

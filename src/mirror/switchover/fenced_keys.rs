@@ -11,8 +11,6 @@ use crate::store::checkpoint::parse_claims;
 
 /// Limit of the mirrors' own keys that are read. A mirror has about ten.
 const MAX_OWN_KEYS: i64 = 1000;
-/// Begins the name of the key that exists while a fence has auth on. The name of the applications' user follows.
-pub(crate) const AUTH_PREFIX: &str = "auth/";
 
 /// The ID of the mirror whose fence this key records.
 fn fence_id(key: &[u8]) -> Option<&[u8]> {
@@ -23,12 +21,6 @@ fn fence_id(key: &[u8]) -> Option<&[u8]> {
 pub fn fence_ids<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Vec<String> {
     let ids = keys.filter_map(|key| str::from_utf8(fence_id(key)?).ok());
     ids.filter(|id| MirrorId::new(id).is_ok()).map(str::to_owned).collect()
-}
-
-/// The user for whom a fence has turned auth on, if this key records that: `<id>/auth/<user>`.
-pub fn auth_user(key: &[u8]) -> Option<&str> {
-    let (_, name) = str::from_utf8(key.strip_prefix(OWN_KEYS)?).ok()?.split_once('/')?;
-    name.strip_prefix(AUTH_PREFIX)
 }
 
 /// The names of the mirrors' own keys, without those of saved values.

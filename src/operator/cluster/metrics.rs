@@ -81,7 +81,7 @@ impl Sample for ClusterSample {
         }),
         (
             "cluster_access_enforced",
-            "1 while spec.auth.enabled holds; 0 if auth is still off, or clients can get past it or past a revocation. Absent without auth, and while its state is unknown.",
+            "1 while auth is on as wanted; 0 if auth is still off, or clients can get past it or past a revocation. Absent without auth, and while its state is unknown.",
             |sample| sample.access_enforced.map_or_default(boolean_series),
         ),
         ("cluster_condition", "1 for each current condition.", |sample| conditions(&sample.conditions)),
@@ -171,11 +171,11 @@ fn defect_series(KnownDefects { version, fixed_in, defects, affects_users }: &Kn
 /// Whether auth and revocations are enforced. Unless clients are known to get past them, this is `None` if the cluster asks for no
 /// auth, or if the state of auth is unknown.
 fn is_enforced(status: &EtcdClusterStatus, inputs: Inputs) -> Option<bool> {
-    let spec = &inputs.desired.spec;
-    if describe_auth_bypass(inputs).is_some() || spec.has_open_peer_port() {
+    let desired = inputs.desired;
+    if describe_auth_bypass(inputs).is_some() || (desired.wants_auth && desired.spec.has_open_peer_port()) {
         return Some(false);
     }
-    if !spec.auth.enabled {
+    if !desired.wants_auth {
         return None;
     }
     status.auth.as_deref().and_then(Auth::of).map(|auth| auth != Auth::Off)

@@ -8,12 +8,15 @@ use quorate_etcd::ClusterId;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::survey::NoAnswer;
-use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, Grant, PermissionKind, Range};
+use quorate_etcd::users::{
+    AuthChange, AuthStore, Credential, Fences, Grant, PermissionKind, Range, fence_auth_user,
+};
 use quorate_mirror::keyspace::OWN_KEYS;
 use quorate_mirror::switchover::fenced_keys::{Correction, find_corrections, parse_fences};
 use quorate_plan::users::changes::{
     Wanted, changes_to_remove, changes_to_update, owned_users, read_only, replacement,
 };
+use quorate_plan::users::enforcement::{Enforcement, FoundAuth, without_number};
 use quorate_plan::users::status::InEtcd;
 
 use crate::auth_store::{AuthStoreClient, AuthStoreConnector, RootAccess};
@@ -61,6 +64,22 @@ impl Members {
         Err(why)
     }
 
+    /// A fence's record is there for as long as its auth is on (F5). It is read before and after, since the fence may come or go.
+    async fn read_auth(&self, admin: &dyn AuthStoreClient) -> Result<FoundAuth, NoAnswer> {
+        let is_of_fence = async || {
+            let records = admin.keys(self.cluster_id, &mirror_records()).await?;
+            Ok::<_, NoAnswer>(records.iter().any(|(key, _)| fence_auth_user(key).is_some()))
+        };
+        let was_of_fence = is_of_fence().await?;
+        Ok(if !admin.is_auth_on().await? {
+            FoundAuth::Off
+        } else if was_of_fence || is_of_fence().await? {
+            FoundAuth::OfFence
+        } else {
+            FoundAuth::On
+        })
+    }
+
     async fn read_fences(&self, admin: &dyn AuthStoreClient) -> Result<Fences, NoAnswer> {
         Ok(parse_fences(&admin.keys(self.cluster_id, &mirror_records()).await?))
     }
@@ -77,7 +96,7 @@ struct Session<'a> {
     admin: Box<dyn AuthStoreClient>,
     store: AuthStore,
     fenced: Fences,
-    is_enforced: bool,
+    has_auth: bool,
 }
 
 /// What was done for one user.
@@ -113,16 +132,27 @@ impl Known {
         &mut self,
         context: &Context,
         members: Members,
-        wanted: &BTreeMap<String, Wanted>,
+        mut wanted: BTreeMap<String, Wanted>,
         kept: &BTreeSet<String>,
+        enforcement: &Enforcement,
     ) -> Result<BTreeMap<String, InEtcd>, NoAnswer> {
         let (admin, _) = members.connect().await?;
         let before = admin.auth_revision().await.map(|revision| (members.cluster_id, revision));
         if before.is_none() || before != self.auth_revision.take() {
             self.credentials.clear();
         }
-        let is_enforced = !wanted.is_empty() && admin.is_auth_on().await?;
+        let auth = if wanted.is_empty() { FoundAuth::Off } else { members.read_auth(&*admin).await? };
+        let gap = enforcement.gap(auth);
         let store = admin.read(&wanted.keys().cloned().collect()).await?;
+        let mut states = BTreeMap::new();
+        if let Some(gap) = &gap
+            && !enforcement.is_migrating
+        {
+            // U-12
+            let existing: BTreeSet<&str> = owned_users(&store).map(without_number).collect();
+            let withheld = wanted.extract_if(.., |name, _| !existing.contains(without_number(name)));
+            states.extend(withheld.map(|(name, _)| (name, InEtcd::Withheld(gap.clone()))));
+        }
         let is_withdrawn = |role: &str, range: &Range| {
             let mut grants = wanted.get(role).into_iter().flat_map(|wanted| &wanted.grants);
             owned_users(&store).any(|name| name == role)
@@ -130,8 +160,9 @@ impl Known {
                 && !grants.any(|grant| grant.range == *range && grant.kind != PermissionKind::Read)
         };
         correct_fences(context, &*admin, members.cluster_id, is_withdrawn, &[]).await?;
+        let has_auth = auth != FoundAuth::Off;
         let session =
-            Session { context, fenced: members.read_fences(&*admin).await?, admin, store, is_enforced };
+            Session { context, fenced: members.read_fences(&*admin).await?, admin, store, has_auth };
 
         let unwanted =
             owned_users(&session.store).filter(|name| !wanted.contains_key(*name) && !kept.contains(*name));
@@ -168,7 +199,6 @@ impl Known {
 
         let change_count: u64 = applied.iter().flat_map(|applied| &applied.confirmed).map(|_| 1).sum();
         self.auth_revision = before.map(|(id, revision)| (id, revision + change_count));
-        let mut states = BTreeMap::new();
         self.credentials.clear();
         for (name, Applied { result, credential, .. }) in names.into_iter().zip(applied) {
             self.credentials.extend(credential.map(|credential| (name.clone(), credential)));
@@ -176,7 +206,7 @@ impl Known {
                 |wanted: &&Wanted| wanted.credential.is_some() || session.store.users.contains(&name);
             let state = wanted.get(&name).filter(exists).map_or(InEtcd::Absent, |wanted| InEtcd::Present {
                 cluster_id: members.cluster_id.to_string(),
-                is_enforced,
+                gap: gap.clone(),
                 is_fenced: wanted.grants.iter().any(|grant| self.fenced.forbid(grant)),
             });
             states.insert(name, result.err().unwrap_or(state));
@@ -241,7 +271,7 @@ impl Session<'_> {
             // The user has just been added.
             _ if !self.store.users.contains(name) => Some(true),
             Some(known) => Some(known == credential),
-            None if self.is_enforced => Some(self.admin.has_credential(name, credential).await?),
+            None if self.has_auth => Some(self.admin.has_credential(name, credential).await?),
             // Without auth a replacement disturbs no client, and the password is right when auth is turned on.
             None => (*credential != Credential::Certificate).then_some(false),
         })

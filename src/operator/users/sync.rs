@@ -23,6 +23,7 @@ use quorate_plan::tls::credentials::{Acceptance, ClientCa, end_of};
 use quorate_plan::tls::revocation::{Holder, Ledger};
 use quorate_plan::users::changes::Wanted;
 use quorate_plan::users::consent::{Verdict, judge_all};
+use quorate_plan::users::enforcement::{Enforcement, Gap};
 use quorate_plan::users::secret;
 use quorate_plan::users::status::{InEtcd, Obstacle, SecretOutcome, UserChecks, status};
 use quorate_plan::users::usage::{Ranges, restrict_over_budget};
@@ -260,7 +261,12 @@ fn note_failure(
     };
     let Desired { namespace, name, uid, .. } = &cluster.desired;
     let Some(why) = failure else {
-        if let Some(members) = &known.members {
+        // The users are added when auth is on, and the Service waits for them (U-8).
+        let awaits_auth =
+            in_etcd.iter().flatten().any(|(_, state)| *state == InEtcd::Withheld(Gap::AuthPending));
+        if let Some(members) = &known.members
+            && !awaits_auth
+        {
             context.memory.note_users_synced(uid, members.cluster_id);
         }
         return false;
@@ -506,7 +512,7 @@ async fn change_etcd(
             )
         })
         .collect();
-    Ok(state.known.sync(context, members, &wanted, kept).await)
+    Ok(state.known.sync(context, members, wanted, kept, &Enforcement::of(&cluster.object)).await)
 }
 
 /// Writes the Secret and the status of a user, and removes its finalizer if it has no access. `unrecorded` is the reason why the
@@ -537,7 +543,7 @@ async fn write_secret_and_status(
         && match &in_etcd {
             InEtcd::Absent => user.verdict.grants.is_empty(),
             InEtcd::Unknown(obstacle) => is_deleted && obstacle.counts_as_no_access(),
-            InEtcd::Present { .. } | InEtcd::Taken | InEtcd::Failed(_) => false,
+            InEtcd::Present { .. } | InEtcd::Withheld(_) | InEtcd::Taken | InEtcd::Failed(_) => false,
         };
     let write_result = async {
         if !(may_remove_finalizer && is_deleted) {
@@ -608,7 +614,7 @@ fn draft_secret(
     };
     let draft_with = |certificate: Fields, issued, written| {
         let fields = secret::all_fields(object, desired, certificate.clone(), password);
-        let manifest = secret::manifest(object, found, &fields, user.is_revoked);
+        let manifest = secret::manifest(object, found, &fields);
         Ok(Draft { manifest, certificate, issued, written })
     };
     let ca = match (&cluster.ca, &cluster.root) {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use kube::ResourceExt;
 use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::watcher::Config;
-use quorate_api::condition::{CERTIFICATES_VALID, READY};
+use quorate_api::condition::{CERTIFICATES_VALID, READY, UP_TO_DATE};
 use quorate_api::{EtcdCluster, EtcdUser};
 use quorate_plan::manifests::common::fingerprint;
 use serde_json::{Value, json};
@@ -91,6 +91,8 @@ impl Index {
             cluster.annotations(),
             status,
             condition(READY, "status"),
+            // A roll-out may end a defect of etcd's auth.
+            condition(UP_TO_DATE, "status"),
             condition(CERTIFICATES_VALID, "reason")
         ]));
         let has_changed = if event_kind == EventKind::Deleted {
@@ -101,7 +103,9 @@ impl Index {
         };
         // A cluster without EtcdUsers may still have their users, from a backup. That matters only with auth.
         let matters = || {
-            field("/spec/auth/enabled") == Some(&Value::Bool(true))
+            ["/spec/auth/enabled", "/status/authRequired"]
+                .iter()
+                .any(|path| field(path) == Some(&Value::Bool(true)))
                 || self.users.values().any(|(_, named)| *named == key)
         };
         (has_changed && matters()).then_some(key)

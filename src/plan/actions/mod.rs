@@ -160,10 +160,8 @@ pub enum Ensure {
         /// UID of the Pod.
         uid: String,
     },
-    /// Deletes the EndpointSlice of an alias that was removed.
-    EndAlias { name: String, uid: String },
-    /// Deletes the Service with the address of a hostname that no alias has any more.
-    EndAddress { name: String, uid: String },
+    /// Deletes an object that is no longer needed: the EndpointSlice or Service of an alias, or the Secret of a former member.
+    Delete { kind: ObjectKind, name: String, uid: String },
     /// Writes the revocation list of this ledger, and creates its ConfigMap if that is missing.
     Revocations(crate::tls::revocation::Ledger),
     /// Turns etcd's auth on or off.

@@ -59,6 +59,9 @@ pub fn status(
     } else if after.last.is_some() {
         after.drill = restore_test::result(task, observed, now).or(after.drill);
     }
+    let is_protected = observed.cluster.as_ref().is_some_and(|cluster| cluster.spec.deletion_protection);
+    after.protected_claim =
+        if is_protected && task.schedule.is_some() { task.store.claim_name.clone() } else { None };
     let running = task.schedule.as_ref().filter(|schedule| !schedule.paused && !observed.is_stopped());
     after.due = running
         .and_then(|schedule| next_due_time(before, &after, task, schedule, now))

@@ -82,6 +82,8 @@ pub struct Desired {
     pub rotation_request: Option<String>,
     /// The other namespaces whose mirrors may use the cluster, as the annotation lists them.
     pub mirror_consent: Option<String>,
+    /// Whether auth is to be on, by the spec or by the operator's default.
+    pub wants_auth: bool,
     /// Whether an EtcdMirror has the cluster as a site. Its fence may turn auth on.
     pub is_mirror_site: bool,
     /// Value of the annotation that chooses a member's data in a dispute.
@@ -162,6 +164,7 @@ impl Desired {
             data_choice: object.annotations().get(names::KEEP_DATA_OF).cloned(),
             rotation_request: object.annotations().get(names::ROTATE_AUTHORITY).cloned(),
             mirror_consent: object.annotations().get(names::ALLOW_MIRRORS_FROM).cloned(),
+            wants_auth: object.wants_auth(),
             is_mirror_site: false,
             defragmentation_request: object
                 .annotations()

@@ -12,7 +12,7 @@ use crate::tls::revocation::listed_version;
 
 /// Whether a cluster with new data must turn auth on before it serves clients. An adopted etcd has its clients already.
 pub(crate) fn needs_auth_first(desired: &Desired) -> bool {
-    desired.spec.auth.enabled && desired.tls() && desired.spec.handover.is_none()
+    desired.wants_auth && desired.tls() && desired.spec.handover.is_none()
 }
 
 /// Whether the bootstrap record keeps all members out of the client Service until auth is on (U-8).

@@ -167,7 +167,7 @@ fn refusals_from_inspection(desired: &Desired, guests: &Guests, inspection: Insp
         && access.identity.as_ref().is_some_and(|identity| identity.certificate.is_empty());
     let refusals = [
         inspection.holds_object.then_some(Refusal::OwnEtcd),
-        (inspection.auth != desired.spec.auth.enabled).then_some(Refusal::Auth { is_on: inspection.auth }),
+        (inspection.auth != desired.wants_auth).then_some(Refusal::Auth { is_on: inspection.auth }),
         inspection.tokens.filter(|tokens| (*tokens == Tokens::Signed) != signs).map(Refusal::Tokens),
         lacks_certificate.then_some(Refusal::NoClientCertificate),
         inspection.has_v2_keys.then_some(Refusal::V2Keys),

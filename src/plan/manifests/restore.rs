@@ -76,7 +76,12 @@ fn fetch_flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Ve
         ("for-namespace", Some(desired.namespace.clone())),
         ("quota", Some(desired.quota_bytes.to_string())),
         ("volume", parse_bytes(&desired.volume_size()).ok().map(|bytes| bytes.to_string())),
-        ("auth-user", desired.spec.auth.enabled.then(|| names::client_certificate(&desired.name))),
+        ("auth-user", desired.wants_auth.then(|| names::client_certificate(&desired.name))),
+        (
+            "kept-auth-user",
+            (desired.spec.auth.enabled.is_none() && !desired.wants_auth && desired.tls())
+                .then(|| names::client_certificate(&desired.name)),
+        ),
         (
             "fence-user",
             (desired.is_mirror_site && desired.tls()).then(|| names::client_certificate(&desired.name)),

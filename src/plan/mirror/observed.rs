@@ -139,7 +139,7 @@ impl Cluster {
         };
         let has_handover = object.spec.handover.is_some() || status.handover.is_some();
         let fence_auth =
-            if object.served_tls() != TlsMode::OperatorManaged || object.spec.auth.enabled || has_handover {
+            if object.served_tls() != TlsMode::OperatorManaged || object.wants_auth() || has_handover {
                 FenceAuth::LeftAlone
             } else if object.spec.tls.plain.contains(&Plain::Clients) {
                 // With auth, these clients could not even read.

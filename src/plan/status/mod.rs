@@ -143,6 +143,7 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
         running: before.version.as_ref().and_then(|version| version.running.clone()),
         ..desired.release.recorded()
     });
+    status.auth_required = desired.wants_auth;
     status.next_serial = record.cluster_id.map(|_| record.next_serial);
     status.grown_quota = record.grown_quota.and_then(|bytes| i64::try_from(bytes).ok());
     if before.cluster_id.is_some() && record.cluster_id.is_none() {

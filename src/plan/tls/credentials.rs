@@ -82,6 +82,8 @@ pub struct Credentials {
     pub uids: BTreeMap<String, String>,
     /// Secrets of other owners that have a name which the cluster needs.
     pub taken: BTreeMap<String, Holder>,
+    /// UIDs of the Secrets of members that have no volume any more, by the member's name.
+    pub of_former_members: BTreeMap<String, String>,
     /// The operator's client certificate, if it can be used.
     pub operator: Option<ClientIdentity>,
     /// When the Secrets were read.
@@ -136,6 +138,8 @@ pub enum Auth {
     On,
     /// The spec has no auth, but a mirror's fence needs it.
     ForFence,
+    /// A fence has turned auth on, and is gone.
+    LeftByFence,
 }
 
 impl Auth {
@@ -145,7 +149,7 @@ impl Auth {
             Self::Off => "Disabled",
             Self::Unfinished => "Unfinished",
             Self::On => "Enabled",
-            Self::ForFence => "Fence",
+            Self::ForFence | Self::LeftByFence => "Fence",
         }
     }
 

@@ -85,13 +85,13 @@ pub fn required<'a>(desired: &'a Desired, members: &[String]) -> Vec<UserCertifi
         (service, "by which applications dial the Service"),
         ("localhost".to_owned(), "which `kubectl quorate ctl` dials"),
     ];
-    let common_name = desired.spec.auth.enabled.then_some("root");
+    let common_name = desired.wants_auth.then_some("root");
     let mut all = vec![
         UserCertificates { names: addresses.clone(), hints, ..of(Use::Server, secrets.server.as_str()) },
         UserCertificates { names: addresses, reverse: Some(reverse), ..of(Use::Peer, secrets.peer.as_str()) },
         UserCertificates { common_name, ..of(Use::Operator, secrets.operator.as_str()) },
     ];
-    let user = desired.spec.auth.enabled.then(|| names::client_certificate(&desired.name));
+    let user = desired.wants_auth.then(|| names::client_certificate(&desired.name));
     all.extend(
         secrets.client.as_ref().map(|client| UserCertificates { user, ..of(Use::Client, client.as_str()) }),
     );
@@ -101,7 +101,7 @@ pub fn required<'a>(desired: &'a Desired, members: &[String]) -> Vec<UserCertifi
 /// Warns if the server certificate lets clients bypass auth. etcd's HTTP gateway passes requests on with that certificate, so a request
 /// without a login runs as the user of its common name.
 pub fn describe_gateway_bypass(desired: &Desired, server: Option<&Secret>) -> Option<String> {
-    if !desired.spec.auth.enabled {
+    if !desired.wants_auth {
         return None;
     }
     let secret = &desired.secrets()?.server;

@@ -12,11 +12,14 @@
 //! - U-5: nothing changes in etcd during a handover, because the guests' EtcdCluster may have EtcdUsers, too.
 //! - U-8: a cluster that begins with auth has no member in its Service before auth is on and its users match their specs. In the data
 //!   of a backup they have neither role nor password until then. A user whose own objects cannot be written has no access, and is not waited for.
+//! - U-12: while etcd does not enforce permissions ([`enforcement`]), no EtcdUser is Ready, and one that etcd does not have yet gets no
+//!   credentials, unless the cluster's owner has announced a migration.
 //!
 //! U-6 and U-7, on revoked certificates, are in [`crate::tls::revocation`].
 
 pub mod changes;
 pub mod consent;
+pub mod enforcement;
 pub mod secret;
 pub mod status;
 pub mod usage;

@@ -111,13 +111,8 @@ pub fn all_fields(user: &EtcdUser, desired: &Desired, certificate: Fields, passw
 
 /// Returns the manifest to create the Secret, a merge patch to update it, or `None` if it is up to date.
 ///
-/// Keys that others have written stay, except for the password of a revoked Secret, which a later `password: true` would use again.
-pub fn manifest(
-    user: &EtcdUser,
-    observed: Option<&Secret>,
-    fields: &Fields,
-    is_revoked: bool,
-) -> Option<Value> {
+/// Keys that others have written stay, except for a password, which a later `password: true` would use again.
+pub fn manifest(user: &EtcdUser, observed: Option<&Secret>, fields: &Fields) -> Option<Value> {
     let name = user.name_any();
     let uid = user.uid().unwrap_or_default();
     let mut metadata = json!({
@@ -134,7 +129,7 @@ pub fn manifest(
         );
     };
     let is_outdated = |name: &&str| {
-        let may_remove = has_written(secret, name) || (is_revoked && *name == PASSWORD);
+        let may_remove = has_written(secret, name) || *name == PASSWORD;
         may_remove && !fields.contains_key(*name) && text_field(secret, name).is_ok()
     };
     let removed: serde_json::Map<String, Value> = CERTIFICATE

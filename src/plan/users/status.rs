@@ -8,8 +8,10 @@ use quorate_api::user::{SIGNED_TOKENS, UserStatus};
 use quorate_api::{EtcdCluster, EtcdUser, condition};
 
 use super::consent::Refusal;
+use super::enforcement::Gap;
 use super::usage::{MANY_LEASED, Size, has_size_changed_enough};
 use crate::desired::Desired;
+use crate::names;
 use crate::tls::credentials::Acceptance;
 
 /// Why the users in etcd are neither read nor changed.
@@ -88,10 +90,13 @@ impl Obstacle {
 pub enum InEtcd {
     Present {
         cluster_id: String,
-        is_enforced: bool,
+        /// Why its permissions are not enforced.
+        gap: Option<Gap>,
         is_fenced: bool,
     },
     Absent,
+    /// The user is not added, because its permissions would not be enforced.
+    Withheld(Gap),
     /// etcd has a user or role of this name that Quorate did not make.
     Taken,
     /// A change has failed.
@@ -197,7 +202,7 @@ pub fn status(
     };
     match etcd {
         InEtcd::Present { cluster_id, .. } => status.cluster_id = Some(cluster_id.clone()),
-        InEtcd::Absent | InEtcd::Taken => status.cluster_id = None,
+        InEtcd::Absent | InEtcd::Withheld(_) | InEtcd::Taken => status.cluster_id = None,
         // An outage leaves the conditions alone if the user is Ready, its spec is unchanged, and its Secret has no problem.
         InEtcd::Unknown(obstacle)
             if !obstacle.counts_as_no_access()
@@ -267,6 +272,11 @@ fn main_condition(
     let the_cluster = format!("The EtcdCluster {cluster} in {namespace}");
     let stalled = |reason: Reason, message: String| MainCondition { reason, type_: STALLED, message };
     let reconciling = |reason: Reason, message: String| MainCondition { reason, type_: RECONCILING, message };
+    let not_enforced = |gap: &Gap, consequence: &str| MainCondition {
+        reason: Reason::NotEnforced,
+        type_: if *gap == Gap::AuthPending { RECONCILING } else { STALLED },
+        message: format!("{the_cluster} {gap} {consequence}"),
+    };
     let retries =
         |message: String| reconciling(Reason::ReconcileError, format!("{message}. The operator retries."));
     match (etcd, refusal, secret) {
@@ -305,21 +315,29 @@ fn main_condition(
         (InEtcd::Absent | InEtcd::Unknown(_), ..) => {
             reconciling(Reason::Deleting, format!("The user {name} is removed from etcd."))
         }
-        (InEtcd::Present { is_enforced, is_fenced, .. }, None, _) => {
-            let (reason, state) = match (is_enforced, is_fenced) {
-                (false, _) => (
-                    Reason::NotEnforced,
-                    format!(
-                        "{the_cluster} has auth off, so no permission is enforced: every client can read and write all keys. Its owner must set spec.auth.enabled; if that is set, the cluster's status says what auth waits for."
-                    ),
-                ),
-                (true, true) => (
+        (InEtcd::Withheld(gap @ Gap::AuthPending), None, _) => {
+            not_enforced(gap, "The user then gets its Secret.")
+        }
+        (InEtcd::Withheld(gap), None, _) => not_enforced(
+            gap,
+            &format!(
+                "Until then the user gets no Secret, unless the owner annotates the cluster with {}=true.",
+                names::MIGRATE_USERS
+            ),
+        ),
+        (InEtcd::Present { gap: Some(gap), .. }, None, _) => {
+            not_enforced(gap, &format!("The Secret {secret_name} works meanwhile."))
+        }
+        (InEtcd::Present { gap: None, is_fenced, .. }, None, _) => {
+            let (reason, state) = if *is_fenced {
+                (
                     Reason::Fenced,
                     format!(
                         "The user {name} gets no permission to write mirrored keys until this site is active. If the mirror is gone, lift its fence with kubectl quorate mirror unfence."
                     ),
-                ),
-                (true, false) => (Reason::Healthy, format!("The user {name} has its permissions.")),
+                )
+            } else {
+                (Reason::Healthy, format!("The user {name} has its permissions."))
             };
             let certificate_note = match (secret, user.spec.password) {
                 (SecretOutcome::Written(None), true) => {

@@ -26,10 +26,11 @@ impl KnownDefects {
             status.version.iter().filter(|chosen| chosen.digest.is_none()).map(|chosen| &chosen.resolved),
         );
         let has_auth = spec.has_auth(Some(status));
+        let has_tenants = spec.wants_auth(Some(status)) && spec.has_tenants();
         let all = versions.into_iter().filter_map(|text| text.parse().ok()).map(|version| {
             let defects: Vec<Defect> =
                 Defect::of(version).filter(|defect| has_auth || !defect.bypasses_auth()).collect();
-            let affects_users = spec.has_tenants() && defects.iter().any(|defect| defect.bypasses_auth());
+            let affects_users = has_tenants && defects.iter().any(|defect| defect.bypasses_auth());
             let asked = Version::resolve(&spec.version).unwrap_or(version);
             Self { version, fixed_in: asked.minor.newest().max(asked), defects, affects_users }
         });
@@ -95,7 +96,7 @@ mod tests {
     fn holes_in_auth_are_reported_only_with_auth() {
         let access = json!({"namespaces": [{"name": "shop", "prefixes": ["/shop/"]}]});
         for (spec, beginning) in [
-            (json!({"access": access}), "In etcd 3.6.16, a power failure"),
+            (json!({"auth": {"enabled": false}, "access": access}), "In etcd 3.6.16, a power failure"),
             (json!({"auth": {"enabled": true}}), "In etcd 3.6.16, a user who"),
             (json!({"auth": {"enabled": true}, "access": access}), "EtcdUsers can read"),
         ] {

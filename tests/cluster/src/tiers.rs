@@ -80,6 +80,8 @@ pub(crate) const STORIES: &[&str] = &[
     "edits::a_restart_is_announced",
     // Delete and adopt
     "existing_volumes::a_protected_cluster",
+    // Share
+    "users::defaults::tenants",
     // Back up and restore
     "backup::a_new_cluster_starts",
     "backup::an_etcd_restore_puts",

@@ -418,7 +418,7 @@ async fn a_release_with_a_password_but_without_auth_is_accepted_twice() {
             adopt(story, "s/^spec:/spec:\\n  paused: true/").await;
         }
         let spec = story.cluster().await.spec;
-        assert!(!spec.auth.enabled && spec.handover.unwrap().auth_secret_ref.is_none());
+        assert!(spec.auth.enabled != Some(true) && spec.handover.unwrap().auth_secret_ref.is_none());
     })
     .await;
 }

@@ -97,7 +97,7 @@ impl<'a> Life<'a> {
             claim: "backups".to_owned(),
             keys: json!({}),
         };
-        story.create(life.spec()).await;
+        story.create_annotated(life.spec(), migration()).await;
         life.apply_user().await;
         life.apply_claim();
         life.apply_secret();
@@ -407,7 +407,7 @@ impl<'a> Life<'a> {
         self.kubectl(&["delete", "pvc", "--selector=quorate.dev/cluster=main"]);
         let (mut spec, begun) = (self.spec(), Timestamp::now());
         spec["startFrom"] = json!({"store": self.store_spec(), "time": "latest", "orEmpty": true});
-        self.story.create(spec).await;
+        self.story.create_annotated(spec, migration()).await;
         self.settle().await;
         self.begins_timeline(self.journal.last().state.clone(), begun).await;
     }
@@ -417,7 +417,7 @@ impl<'a> Life<'a> {
         self.kubectl(&["delete", "ec", "main", cascade]);
         let mut spec = self.spec();
         spec["storage"] = json!({"existingVolumes": "Adopt"});
-        self.story.create(spec).await;
+        self.story.create_annotated(spec, migration()).await;
     }
 
     /// The cluster moves to another namespace, and back.
@@ -641,4 +641,9 @@ impl<'a> Life<'a> {
         let words = plan.lines().last().unwrap().split_whitespace().skip(2);
         self.quorate(&words.take_while(|word| *word != "-n").collect::<Vec<_>>())
     }
+}
+
+/// The annotation with which users get their Secrets also while auth is off.
+fn migration() -> Value {
+    json!({"quorate.dev/migrate-users": "true"})
 }

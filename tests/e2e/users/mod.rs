@@ -2,6 +2,7 @@
 
 mod access;
 mod clients;
+mod defaults;
 mod many;
 mod matrix;
 mod pod;
@@ -67,24 +68,45 @@ pub(crate) async fn root(home: &Story, cluster: &str) -> Option<Client> {
     client(home, cluster, &secret(home, &format!("{cluster}-operator")).await?).await
 }
 
-/// Reads one key with a `range_end` that is present but empty, which no client library sends. Returns the keys in the answer.
-pub(crate) async fn get_with_empty_range_end(home: &Story, fields: &Fields, key: &str) -> Vec<String> {
-    let (directory, length) = (tempfile::tempdir().unwrap(), u8::try_from(key.len()).unwrap());
+/// Sends one request to a member with curl, and returns the body of the answer.
+async fn post(
+    home: &Story,
+    cluster: &str,
+    fields: &Fields,
+    path: &str,
+    content_type: &str,
+    request: &[u8],
+) -> Vec<u8> {
+    let directory = tempfile::tempdir().unwrap();
     for name in ["ca.crt", "tls.crt", "tls.key"] {
         std::fs::write(directory.path().join(name), &fields[name]).unwrap();
     }
-    // gRPC's header, field 1 with the key, and field 2 without bytes.
-    let request = [&[0, 0, 0, 0, length + 4, 0x0a, length], key.as_bytes(), &[0x12, 0]].concat();
     std::fs::write(directory.path().join("request"), request).unwrap();
-    let Address { dial, name } = home.addresses().await.into_values().next().unwrap();
+    let Address { dial, name } = home.addresses_of(cluster).await.into_values().next().unwrap();
     let mut curl = tokio::process::Command::new("curl");
     curl.args(["--silent", "--show-error", "--http2", "--max-time", "60", "--noproxy", "*"]);
     curl.args(["--cacert", "ca.crt", "--cert", "tls.crt", "--key", "tls.key"]);
-    curl.args(["--header", "Content-Type: application/grpc", "--data-binary", "@request"]);
-    curl.args(["--connect-to", &format!("::{dial}"), &format!("https://{name}:2379/etcdserverpb.KV/Range")]);
+    curl.args(["--header", &format!("Content-Type: {content_type}"), "--data-binary", "@request"]);
+    curl.args(["--connect-to", &format!("::{dial}"), &format!("https://{name}:2379/{path}")]);
     let output = curl.current_dir(&directory).output().await.unwrap();
     assert!(output.status.success() && output.stdout.len() > 5, "{output:?}");
-    let answer = PbRangeResponse::decode(&output.stdout[5..]).unwrap();
+    output.stdout
+}
+
+/// Whether the HTTP gateway lets the cluster's client Secret read, which it does only without auth.
+pub(crate) async fn gateway_answers(home: &Story, cluster: &str) -> bool {
+    let fields = secret(home, &format!("{cluster}-client")).await.unwrap();
+    let answer = post(home, cluster, &fields, "v3/kv/range", "application/json", br#"{"key": "YQ=="}"#).await;
+    serde_json::from_slice::<Value>(&answer).is_ok_and(|answer| answer.get("header").is_some())
+}
+
+/// Reads one key with a `range_end` that is present but empty, which no client library sends. Returns the keys in the answer.
+pub(crate) async fn get_with_empty_range_end(home: &Story, fields: &Fields, key: &str) -> Vec<String> {
+    let length = u8::try_from(key.len()).unwrap();
+    // gRPC's header, field 1 with the key, and field 2 without bytes.
+    let request = [&[0, 0, 0, 0, length + 4, 0x0a, length], key.as_bytes(), &[0x12, 0]].concat();
+    let answer = post(home, "main", fields, "etcdserverpb.KV/Range", "application/grpc", &request).await;
+    let answer = PbRangeResponse::decode(&answer[5..]).unwrap();
     answer.kvs.into_iter().map(|pair| String::from_utf8(pair.key).unwrap()).collect()
 }
 

@@ -87,6 +87,12 @@ pub(crate) const USER_BUGS: &[UserBug] = &[
         planted: Planted::Planner(does_not_wait_for_users),
         events: &[NEW_USER, Settle],
     },
+    UserBug {
+        rule: "U-12 enforcement",
+        what: "adds a user while auth is off",
+        planted: Planted::Client(ClientBug::AssumesAuth),
+        events: &[Event::DisableAuth, NEW_USER, Sync(None)],
+    },
 ];
 
 fn assumes_revocation_list(desired: &Desired, observed: &Observed) -> Plan {

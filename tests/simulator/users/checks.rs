@@ -87,7 +87,10 @@ pub(crate) fn before_auth_change(world: &mut World, change: &AuthChange) {
     }
 
     if matches!(change, AuthChange::AddUser(..)) {
-        world.users.ever_marked.insert(name.clone());
+        let is_new = world.users.ever_marked.insert(name.clone());
+        if is_new && !world.users.etcd.is_enabled {
+            world.violate("U-12 enforcement", &format!("adds {name} while auth is off"));
+        }
         if world.users.revoked.iter().any(|pem| common_name(pem).as_ref() == Some(name)) {
             world
                 .violate("U-6 revocation", &format!("adds {name}, the common name of a revoked certificate"));

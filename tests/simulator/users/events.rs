@@ -33,6 +33,8 @@ pub(super) enum Event {
     Consent(&'static [&'static str]),
     /// An administrator adds a user to etcd, under the name that this EtcdUser would get.
     ForeignUser(&'static str),
+    /// An administrator turns auth off.
+    DisableAuth,
     /// A mirror closes or opens its fence.
     Fence(bool),
     /// Sets or removes `spec.handover`.
@@ -209,6 +211,7 @@ fn edit(world: &mut World, event: Event) {
                 etcd.add_user(&name, "/foreign/");
             }
         }
+        Event::DisableAuth => world.users.etcd.is_enabled = false,
         Event::Fence(true) => world.users.etcd.close_fence(),
         Event::Fence(false) => world.users.etcd.open_fence(),
         Event::Handover(true) => {

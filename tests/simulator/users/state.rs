@@ -44,6 +44,7 @@ pub(crate) enum ClientBug {
     IgnoresHandover,
     SkipsLedger,
     IgnoresRevokedNames,
+    AssumesAuth,
 }
 
 pub(crate) fn plant_bug_in_request(state: &UserState, request: &mut Request) {

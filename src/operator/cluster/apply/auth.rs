@@ -49,7 +49,8 @@ pub(super) async fn set_auth(
     Ok(match result {
         Ok(()) => Ok(note),
         Err(error) => Err(pending(format!(
-            "spec.auth.enabled is {on}, but etcd's auth could not be changed: {}. The operator retries.",
+            "etcd's auth could not be turned {}: {}. The operator retries.",
+            if on { "on" } else { "off" },
             chain(&error)
         ))),
     })

@@ -98,9 +98,7 @@ pub(super) async fn apply_ensure(
             };
             applied.attempt_write(context, desired, subject, work).await?;
         }
-        Ensure::EndAlias { name, uid } | Ensure::EndAddress { name, uid } => {
-            let is_slice = matches!(item, Ensure::EndAlias { .. });
-            let kind = if is_slice { ObjectKind::EndpointSlice } else { ObjectKind::Service };
+        &Ensure::Delete { kind, ref name, ref uid } => {
             let preconditions = Some(Preconditions { uid: Some(uid.clone()), resource_version: None });
             let api = dynamic_api(context, &desired.namespace, kind);
             let parameters = DeleteParams { preconditions, ..DeleteParams::default() };

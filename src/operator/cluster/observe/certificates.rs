@@ -17,7 +17,8 @@ use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::survey::Survey;
 use quorate_etcd::tls_failure::TlsFailure;
-use quorate_mirror::switchover::fenced_keys::{auth_user, fence_ids};
+use quorate_etcd::users::fence_auth_user;
+use quorate_mirror::switchover::fenced_keys::fence_ids;
 use quorate_plan::desired::Desired;
 use quorate_plan::names;
 use quorate_plan::observed::member_volume::{Volume, holders};
@@ -45,6 +46,10 @@ const AUTH_REQUEST_STAGGER: std::time::Duration = std::time::Duration::from_mill
 const FENCES_CHECK_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 /// How long the leader may take to list the fences.
 const FENCES_DEADLINE: std::time::Duration = std::time::Duration::from_secs(2);
+/// Limit of the former members, counted from the newest, whose Secrets are searched.
+const MAX_FORMER_MEMBERS: i32 = 1000;
+/// Limit of the former members' Secrets that one reconcile reads.
+const FORMER_SECRETS_PER_RECONCILE: usize = 8;
 
 /// Reads all Secrets with certificates, and the Secret with the key for signed tokens.
 pub(crate) async fn read_certificates(
@@ -60,7 +65,11 @@ pub(crate) async fn read_certificates(
     let (credentials, mut files) = if desired.secrets().is_some() {
         supplied_certificates(context, desired, &members).await?
     } else {
-        (own_certificates(context, desired, record, &members).await?, ObservedFiles::default())
+        let (credentials, of_former_members) = tokio::try_join!(
+            own_certificates(context, desired, record, &members),
+            find_secrets_of_former_members(context, desired, record, volumes),
+        )?;
+        (Credentials { of_former_members, ..credentials }, ObservedFiles::default())
     };
     // The Secret of a former member stays as long as its volume. It is read only for the metadata that it inherits.
     if desired.secrets().is_none() && context.inheritance.is_in_use() {
@@ -79,6 +88,36 @@ pub(crate) async fn read_certificates(
             cas.zip(secret).and_then(|(cas, secret)| cas.with_token_key(&secret, &desired.uid));
     }
     Ok((credentials, files))
+}
+
+/// Finds the Secrets of members that have no volume any more. Secrets cannot be listed, so each former name is tried until it has none.
+async fn find_secrets_of_former_members(
+    context: &Context,
+    desired: &Desired,
+    record: &Record,
+    volumes: &BTreeMap<String, Volume>,
+) -> Result<BTreeMap<String, String>, ObserveError> {
+    let is_former = |name: &String| !volumes.contains_key(name) && !record.members.contains_key(name);
+    let mut cleared = context.memory.members_without_secret(&desired.uid);
+    cleared.retain(is_former);
+    let unchecked: Vec<String> = (0..record.next_serial.min(MAX_FORMER_MEMBERS))
+        .map(|earlier| names::member(&desired.name, record.next_serial - 1 - earlier))
+        .filter(|name| record.cluster_id.is_some() && is_former(name) && !cleared.contains(name))
+        .take(FORMER_SECRETS_PER_RECONCILE)
+        .collect();
+    let secrets: Vec<String> = unchecked.iter().map(|name| names::member_certificate(name)).collect();
+    let mut found = BTreeMap::new();
+    for (member, secret) in unchecked.into_iter().zip(read_secrets(context, desired, &secrets).await?) {
+        let own =
+            secret.filter(|secret| holder(&desired.name, &desired.uid, &secret.metadata) == Holder::Cluster);
+        if let Some(uid) = own.and_then(|secret| secret.metadata.uid) {
+            found.insert(member, uid);
+        } else {
+            cleared.insert(member);
+        }
+    }
+    context.memory.set_members_without_secret(&desired.uid, cleared);
+    Ok(found)
 }
 
 /// Reads the Secrets that the operator writes.
@@ -338,9 +377,19 @@ async fn ask_for_fences(
     Some(fence_ids(keys.iter().map(Vec::as_slice)))
 }
 
+/// Whether the cluster has begun with data that decide about auth, and has not been asked for it yet.
+fn has_unknown_auth(desired: &Desired, status: &EtcdClusterStatus) -> bool {
+    let began_with_data =
+        desired.spec.start_from.is_some() || desired.adopt.is_some() || status.restored_from.is_some();
+    began_with_data
+        && desired.spec.auth.enabled.is_none()
+        && status.cluster_id.is_some()
+        && status.auth.is_none()
+}
+
 /// Asks for the state of etcd's auth: always while it differs from the spec, and every [`AUTH_CHECK_INTERVAL`] while it is on as
 /// wanted. Nothing is asked during a handover, or while auth is neither wanted nor known to be on, unless a mirror's fence may
-/// turn it on.
+/// turn it on, or the data of a backup may have it.
 async fn ask_for_auth_state(
     context: &Context,
     desired: &Desired,
@@ -353,16 +402,18 @@ async fn ask_for_auth_state(
     }
     let identity = credentials.operator.as_ref()?;
     let last_state = status.and_then(|status| status.auth.as_deref()).and_then(Auth::of);
-    let wanted = desired.spec.auth.enabled;
+    let wanted = desired.wants_auth;
     let is_off = last_state.is_none_or(|last_state| last_state == Auth::Off);
-    let never_used = !wanted && is_off && !desired.is_mirror_site;
+    let is_inherited = !wanted && status.is_some_and(|status| has_unknown_auth(desired, status));
+    let never_used = !wanted && is_off && !desired.is_mirror_site && !is_inherited;
     // The client's user of an adopted cluster is created when spec.handover is removed.
     let awaits_end_of_handover = last_state == Some(Auth::Unfinished) && desired.spec.handover.is_some();
     let awaits_auth = status.is_some_and(EtcdClusterStatus::awaits_auth);
     // An agent that does not know yet that the spec has auth turns it off when it lifts its fence (F5).
     let is_fenced = status.is_some_and(|status| !status.fenced_by.is_empty());
     let is_on = !awaits_auth && !is_fenced && (last_state == Some(Auth::On) || awaits_end_of_handover);
-    let is_settled = if wanted { is_on } else { is_off || last_state == Some(Auth::ForFence) };
+    let is_settled =
+        if wanted { is_on } else { !is_inherited && (is_off || last_state == Some(Auth::ForFence)) };
     let interval =
         if desired.is_mirror_site || !wanted { FENCES_CHECK_INTERVAL } else { AUTH_CHECK_INTERVAL };
     if never_used || (is_settled && !context.memory.is_due(&desired.uid, Question::Auth, interval)) {
@@ -373,16 +424,21 @@ async fn ask_for_auth_state(
         let member = RootAccess { address, identity };
         if !context.auth_store.is_auth_enabled(member).await? {
             // The status names no state until the spec or a fence has used auth.
-            return Ok::<_, AuthError>((wanted || last_state.is_some()).then_some(Auth::Off));
+            return Ok::<_, AuthError>((wanted || is_inherited || last_state.is_some()).then_some(Auth::Off));
         }
         if !wanted {
             // The record of a fence is written before auth is turned on, and so is read afterwards.
             let keys = context.auth_store.list_mirror_keys(member).await.ok_or(AuthError::Deadline)?;
-            if keys.iter().any(|key| auth_user(key).is_some()) {
+            if keys.iter().any(|key| fence_auth_user(key).is_some()) {
                 return Ok(Some(Auth::ForFence));
             }
-            // Auth that a user has turned on by hand stays.
-            return Ok((!is_off).then_some(Auth::On));
+            if last_state == Some(Auth::ForFence) {
+                return Ok(Some(Auth::LeftByFence));
+            }
+            if !is_inherited {
+                // Auth that a user has turned on by hand stays.
+                return Ok((!is_off).then_some(Auth::On));
+            }
         }
         let is_finished = last_state == Some(Auth::On) || context.auth_store.has_role(member, &user).await?;
         Ok(Some(if is_finished { Auth::On } else { Auth::Unfinished }))

@@ -1,4 +1,4 @@
-//! Deletes Pods and volumes of members that have left the cluster, or have never completed joining.
+//! Deletes Pods, volumes and Secrets of members that have left the cluster, or have never completed joining.
 //!
 //! **Invariant (I-3):** a volume is deleted only while a linearizable member list has no member with its name or its
 //! ID; the list is read again directly before the deletion. In addition one of these must be true:
@@ -23,6 +23,7 @@ use crate::facts::roster::Roster;
 use crate::facts::scaling::Joiners;
 use crate::kind::ObjectKind;
 use crate::manifests::volume as volumes;
+use crate::names;
 use crate::observed::Inputs;
 use crate::observed::member_volume::{Volume, VolumeState};
 
@@ -60,6 +61,13 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         let listed = volume.identity.is_some_and(|(_, id)| roster.lists(id));
         if !listed && !volume.deleting {
             retire_volume(roster, name, volume, plan);
+        }
+    }
+    // With a member's Secret, a client can act as a peer.
+    for (member, uid) in &observed.credentials.of_former_members {
+        if !stays(member) && !observed.pods.contains_key(member) {
+            let name = names::member_certificate(member);
+            plan.ensure.push(Ensure::Delete { kind: ObjectKind::Secret, name, uid: uid.clone() });
         }
     }
     record_next_serial(roster, plan);

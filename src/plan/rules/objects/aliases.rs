@@ -53,7 +53,11 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             let endpoints = guests.filter_map(guest_ip).map(|ip| json!({"addresses": [ip]}));
             publish_endpoints(inputs, service, state, endpoints.collect(), plan);
         } else if let Some(uid) = aliases::slice(inputs, service).and_then(uid_of) {
-            plan.ensure.push(Ensure::EndAlias { name: names::slice(&desired.name, service), uid });
+            plan.ensure.push(Ensure::Delete {
+                kind: ObjectKind::EndpointSlice,
+                name: names::slice(&desired.name, service),
+                uid,
+            });
         }
     }
 }
@@ -74,7 +78,11 @@ fn delete_unused_addresses(inputs: Inputs, service: &str, alias: Option<&Alias>,
     for ((kind, name), object) in &inputs.observed.objects.children {
         let alias = object.pointer("/metadata/labels").and_then(|labels| labels.get(names::ALIAS)?.as_str());
         if *kind == ObjectKind::Service && alias == Some(service) && !kept.contains(name) {
-            plan.ensure.extend(uid_of(object).map(|uid| Ensure::EndAddress { name: name.clone(), uid }));
+            plan.ensure.extend(uid_of(object).map(|uid| Ensure::Delete {
+                kind: ObjectKind::Service,
+                name: name.clone(),
+                uid,
+            }));
         }
     }
 }

@@ -8,11 +8,11 @@ use crate::facts::access::is_closed_until_auth;
 use crate::observed::Inputs;
 use crate::tls::credentials::{Auth, SecretProblem};
 
-/// Turns etcd's auth on or off as the spec says, once the cluster serves. The operator cannot lock itself out, because
+/// Turns etcd's auth on or off as wanted, once the cluster serves. The operator cannot lock itself out, because
 /// its certificate is that of `root`.
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
-    let wanted = desired.spec.auth.enabled;
+    let wanted = desired.wants_auth;
     let has_quorum = observed.record.cluster_id.is_some() && observed.listed().is_some();
     let state = match observed.credentials.auth {
         Some(Auth::Off) if wanted => "off",
@@ -20,7 +20,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         Some(Auth::Unfinished) if wanted && desired.spec.handover.is_none() => {
             "on, but the cluster's clients have no user"
         }
-        Some(Auth::Unfinished | Auth::On) if !wanted => "still on",
+        Some(Auth::Unfinished | Auth::On) if desired.spec.auth.enabled == Some(false) => "still on",
+        Some(Auth::LeftByFence) if !wanted => "still on",
         Some(Auth::On) if is_closed_until_auth(observed) => return plan.report(awaits_users(cluster.inputs)),
         Some(_) | None => return,
     };
@@ -50,7 +51,7 @@ fn pending_finding(wanted: bool, state: &str, is_closed_until_auth: bool) -> Fin
     let closed = if is_closed_until_auth { " Until then no member is in the Service." } else { "" };
     Finding::waiting(
         ClusterReason::AuthPending,
-        format!("spec.auth.enabled is {wanted}, but etcd's auth is {state}. It is turned {when}.{closed}"),
+        format!("etcd's auth is {state}. It is turned {when}.{closed}"),
     )
 }
 

@@ -56,7 +56,7 @@ pub(super) enum Stage<'a> {
         "The goal is Try, but the guests have no quorum without the members any more. Set spec.handover.goal to Take or Give."
     )]
     Outvoted,
-    #[error("No guest is left, but node drains and EtcdUsers wait until spec.handover is removed. First remove the old etcd so that it cannot return, but keep its Services and Secrets. This prints the steps: kubectl quorate adopt {cluster} --follow.{}", if .0.spec.auth.enabled { NEW_USER_WARNING } else { "" }, cluster = in_namespace(&.0.name, .0))]
+    #[error("No guest is left, but node drains and EtcdUsers wait until spec.handover is removed. First remove the old etcd so that it cannot return, but keep its Services and Secrets. This prints the steps: kubectl quorate adopt {cluster} --follow.{}", if .0.wants_auth { NEW_USER_WARNING } else { "" }, cluster = in_namespace(&.0.name, .0))]
     Taken(&'a Desired),
     #[error("The guests have the cluster, and no member is left. Once no client uses its Service: kubectl delete ec {cluster}.", cluster = in_namespace(&.0.name, .0))]
     Given(&'a Desired),
