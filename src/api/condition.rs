@@ -46,6 +46,8 @@ pub const STALLED: &str = "Stalled";
 pub const PAUSED: &str = "Paused";
 /// Volumes of another EtcdCluster of this name exist (present only while true).
 pub const FOREIGN_VOLUMES: &str = "ForeignVolumes";
+/// Clients that have lost their access may have open watches until members restart (present only while true).
+pub const REVOCATION_PENDING: &str = "RevocationPending";
 
 /// The stage of a handover (present only while `spec.handover` is set).
 pub const HANDOVER: &str = "Handover";

@@ -189,11 +189,12 @@ fn render_users(cluster: &EtcdCluster, users: &[EtcdUser], locked_out: &[String]
     let renamed = users.iter().filter(|user| user.etcd_name() != user.user_name());
     let renamed: Vec<String> = renamed.take(MAX_NAMED).map(EtcdUser::etcd_name).collect();
     if !renamed.is_empty() {
-        let note = format!(
-            "After a revocation, these users have a number in etcd: {}. A watch that was opened before lasts until its member restarts.",
-            renamed.join(", ")
-        );
+        let note = format!("After a revocation, these users have a number in etcd: {}.", renamed.join(", "));
         notes += &format!("\n{}\n", style.wrap(&strip_control_characters(&note), 0));
+    }
+    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    if let Some(pending) = conditions.find(|one| one.type_ == quorate_api::condition::REVOCATION_PENDING) {
+        notes += &format!("\n{}\n", style.wrap(&strip_control_characters(&pending.message), 0));
     }
     let mut text = if users.is_empty() {
         format!("{} has no EtcdUsers.\n", cluster.name_any())

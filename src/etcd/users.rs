@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 /// The role with this prefix marks the user and the role that follow it as Quorate's.
 pub const MARKER: &str = "quorate.dev/owns/";
 
+/// An empty role with this prefix records a revoked certificate. Unlike a key, it changes no revision and is not mirrored.
+pub const REVOCATION: &str = "quorate.dev/revoked/";
+
 /// The names of the users and roles that these roles mark.
 pub fn marked_names<'a>(roles: impl IntoIterator<Item = &'a String>) -> impl Iterator<Item = &'a str> {
     roles.into_iter().filter_map(|role| role.strip_prefix(MARKER)).filter(|name| name.contains('/'))

@@ -7,7 +7,7 @@ use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
 use quorate_plan::ownership::{Holder, holder};
-use quorate_plan::tls::revocation::{ISSUED, Ledger};
+use quorate_plan::tls::revocation::Ledger;
 use serde_json::json;
 
 use crate::cluster::apply::objects::merge_patch;
@@ -38,8 +38,7 @@ pub(crate) async fn update_ledger(
         if after == before {
             return Ok(Some(after));
         }
-        let patch =
-            json!({"metadata": {"resourceVersion": version}, "data": {ISSUED: json!(after).to_string()}});
+        let patch = json!({"metadata": {"resourceVersion": version}, "data": after.data()});
         match merge_patch(context, cluster, ObjectKind::ConfigMap, &name, &patch).await {
             Ok(_) => return Ok(Some(after)),
             Err(error) if error.is_conflict() => {}
@@ -55,6 +54,15 @@ pub(crate) fn describe_missing_ledger(cluster: &Desired) -> String {
     let paused = if cluster.spec.paused { ", and is not created while spec.paused is true" } else { "" };
     format!(
         "a new certificate could not be revoked, because the ConfigMap {} of the EtcdCluster {namespace}/{name} is missing or damaged{paused}",
+        names::revocations_config_map(name)
+    )
+}
+
+/// Why no certificate is issued that [`Ledger::record`] has left out.
+pub(crate) fn describe_full_ledger(cluster: &Desired) -> String {
+    let Desired { namespace, name, .. } = cluster;
+    format!(
+        "a new certificate could not be revoked, because the ConfigMap {} of the EtcdCluster {namespace}/{name} has no space left for this namespace until some of its certificates expire",
         names::revocations_config_map(name)
     )
 }

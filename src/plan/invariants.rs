@@ -18,13 +18,14 @@ use crate::actions::finding::Finding;
 use crate::actions::reason::ClusterReason;
 use crate::actions::{Ensure, MemberChange, Plan, Precondition, Step, Unlisted};
 use crate::desired::{Desired, settings};
+use crate::facts::access::withdrawals;
 use crate::facts::owned::is_ours;
 use crate::kind::ObjectKind;
 use crate::manifests::backup_store::mark;
 use crate::manifests::common::name_of;
 use crate::names;
-use crate::observed::Observed;
 use crate::observed::member_volume::VolumeState;
+use crate::observed::{Inputs, Observed};
 use crate::rules::plan;
 use crate::tls::credentials::{RotationStage, SecretState};
 
@@ -304,6 +305,7 @@ fn check_restart(desired: &Desired, observed: &Observed, precondition: &Precondi
         .is_some_and(|record| record.restart_pod_uid.as_ref() == Some(&pod.uid));
     let expands =
         observed.volumes.get(&precondition.name).is_some_and(|volume| volume.resize_pending.is_some());
+    let ends_access = withdrawals(Inputs { desired, observed }).restarts(pod.withdrawal_stamp);
     let files = &observed.objects.files;
     let has_older_cas =
         pod.loaded_files.as_ref().zip(files.in_secrets.as_ref()).is_some_and(|(note, in_secrets)| {
@@ -318,8 +320,16 @@ fn check_restart(desired: &Desired, observed: &Observed, precondition: &Precondi
         .or_else(|| violation_if(data_too_new, Violation::RestartWithOldEtcd))
         .or_else(|| violation_if(leads && listed.len() > 1, Violation::LeaderRestarted))
         .or_else(|| {
-            let causes =
-                [edited, pod.restart_requested, retiring, has_older_cas, defragments, is_slow, expands];
+            let causes = [
+                edited,
+                pod.restart_requested,
+                retiring,
+                has_older_cas,
+                defragments,
+                is_slow,
+                expands,
+                ends_access,
+            ];
             violation_if(!causes.contains(&true), Violation::RestartWithoutCause)
         })
 }

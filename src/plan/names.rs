@@ -105,6 +105,8 @@ pub const REVOKE: &str = "quorate.dev/revoke";
 pub const CLEAN_UP: &str = "quorate.dev/clean-up";
 /// Annotation on a Pod and on the ConfigMap with the revocation list: a hash of that list. A change makes the kubelet update the file.
 pub const REVOKED: &str = "quorate.dev/revoked";
+/// Annotation on a member's Pod: the time of the last withdrawal of access before its creation. The member restarts for later ones.
+pub const AFTER_WITHDRAWAL: &str = "quorate.dev/after-withdrawal";
 /// Annotation on an EtcdCluster: the member whose data a user has chosen with `kubectl quorate resolve`.
 pub const KEEP_DATA_OF: &str = "quorate.dev/keep-data-of";
 /// Annotation on a Pod: why its member does not serve, and until when the guard may stop etcd so that its clients move.

@@ -28,7 +28,7 @@ pub use self::pods::{ImageSpec, PlacementSpec, PodTemplateSpec, PullPolicy, Spre
 pub use self::security::{AuthSpec, JwtSpec, Plain, RotationSpec, TlsMode, TlsSecrets, TlsSpec};
 pub use self::status::{
     AuthorityStatus, AwaitedBackup, BootstrapStatus, DefragmentationStatus, EtcdClusterStatus, ForeignMember,
-    MemberStatus, RollOutSlot, RollOutStatus, VersionStatus,
+    MemberStatus, RevocationsStatus, RollOutSlot, RollOutStatus, VersionStatus,
 };
 pub use self::storage::{AccessMode, ExistingVolumes, OnDelete, StorageSpec, VolumeMetadata};
 use crate::access::AccessSpec;

@@ -105,7 +105,7 @@ pub struct EtcdClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub reserved_names: Vec<String>,
-    /// The roll-out of an edited spec, or of a requested restart. Absent while no member waits for its restart.
+    /// The roll-out of an edited spec, of a requested restart, or for withdrawn access. Absent while no member waits for its restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub roll_out: Option<RollOutStatus>,
     /// The cluster's last slot for a roll-out, where the chart's rollOuts.atOnce limits them.
@@ -140,10 +140,14 @@ pub struct EtcdClusterStatus {
     /// The certificate authorities, in tls.mode OperatorManaged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority: Option<AuthorityStatus>,
+    /// The revoked certificates. Absent while there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revocations: Option<RevocationsStatus>,
     /// Conditions of the cluster. Present unless the spec is invalid: Ready (it serves with quorum; absent while the cluster is hibernated),
     /// AllMembersHealthy, UpToDate (all members run the observed spec), QuorumSafe (one more member may fail) and, with TLS,
     /// CertificatesValid. Present
-    /// only while true: Reconciling (work is in progress), Stalled (you have to act), Paused, Handover (its stage) and ForeignVolumes
+    /// only while true: Reconciling (work is in progress), Stalled (you have to act), Paused, Handover (its stage), RevocationPending (watches of
+    /// withdrawn users may be open; the message says until when) and ForeignVolumes
     /// (volumes of an earlier EtcdCluster of this name exist).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
@@ -245,6 +249,17 @@ pub struct AuthorityStatus {
     pub handled_request: Option<String>,
 }
 
+/// The revoked certificates of EtcdUsers and mirrors.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq, Default)]
+#[serde(rename_all = "camelCase")]
+pub struct RevocationsStatus {
+    /// Hash of the revocation list.
+    pub list: String,
+    /// Each EtcdBackupSchedule of the cluster makes a backup after this time, so that a recovery keeps the revocations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_after: Option<String>,
+}
+
 /// Settings of the bootstrap.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Default)]
 pub struct BootstrapStatus {
@@ -263,7 +278,8 @@ pub struct BootstrapStatus {
     /// UID of the earlier EtcdCluster whose volumes this one has adopted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopted: Option<String>,
-    /// Whether the members stay out of the Service until auth is on, and the EtcdUsers are as their specs say.
+    /// Whether the members stay out of the Service until auth is on, and the EtcdUsers are as their specs say; after a restore
+    /// also until they refuse the certificates that are revoked in the backup.
     #[serde(default, rename = "awaitsAuth", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_auth: bool,
 }

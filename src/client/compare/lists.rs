@@ -12,6 +12,7 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use quorate_etcd::MemberId;
 use quorate_etcd::key::escaped;
 use quorate_etcd::survey::ListedMember;
+use quorate_etcd::users::REVOCATION;
 
 use super::compactions::compaction_after;
 use super::member::{Member, NotCompared, ask_each};
@@ -194,6 +195,10 @@ async fn role_with_permissions(member: &Member, role: String) -> Result<Vec<Item
     // This role has all permissions. etcd 3.5 answers with those that were granted to it, and later versions with one for all keys.
     if role == "root" {
         return Ok(vec![Item::new("role", role)]);
+    }
+    // There may be thousands of these, and only their names matter.
+    if role.starts_with(REVOCATION) {
+        return Ok(vec![Item::new("role", escaped(role.as_bytes()))]);
     }
     let request = |client: &Client| {
         let mut client = client.auth_client();

@@ -96,6 +96,9 @@ async fn current_or_new_certificate(
         })
         .await?
         .ok_or_else(|| ledger::describe_missing_ledger(&cluster))?;
+        if !ledger.has(&certificate) {
+            return Err(ledger::describe_full_ledger(&cluster));
+        }
         let fields = Fields(fields.into_iter().map(|(name, value)| (name, value.into_bytes())).collect());
         Ok::<_, String>((!ledger.is_revoked(&certificate)).then_some(fields))
     };

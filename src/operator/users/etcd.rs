@@ -16,6 +16,7 @@ use quorate_plan::users::changes::{
 };
 use quorate_plan::users::status::InEtcd;
 
+use super::recorder::{Recorder, Unsynced};
 use crate::auth_store::{AuthStoreClient, AuthStoreConnector, RootAccess};
 use crate::context::Context;
 
@@ -78,6 +79,7 @@ struct Session<'a> {
     store: AuthStore,
     fenced: Fences,
     is_enforced: bool,
+    recorder: &'a Recorder<'a>,
 }
 
 /// What was done for one user.
@@ -115,14 +117,26 @@ impl Known {
         members: Members,
         wanted: &BTreeMap<String, Wanted>,
         kept: &BTreeSet<String>,
-    ) -> Result<BTreeMap<String, InEtcd>, NoAnswer> {
+        recorder: &Recorder<'_>,
+    ) -> Result<BTreeMap<String, InEtcd>, Unsynced> {
         let (admin, _) = members.connect().await?;
         let before = admin.auth_revision().await.map(|revision| (members.cluster_id, revision));
         if before.is_none() || before != self.auth_revision.take() {
             self.credentials.clear();
         }
-        let is_enforced = !wanted.is_empty() && admin.is_auth_on().await?;
-        let store = admin.read(&wanted.keys().cloned().collect()).await?;
+        let mut store = admin.read(&wanted.keys().cloned().collect()).await?;
+        recorder.recover_revocations(&store).await?;
+        let unwanted =
+            owned_users(&store).filter(|name| !wanted.contains_key(*name) && !kept.contains(*name));
+        let unwanted: BTreeSet<String> = unwanted.map(str::to_owned).collect();
+        let names: Vec<String> = wanted.keys().chain(&unwanted).cloned().collect();
+        let is_enforced = !names.is_empty() && admin.is_auth_on().await?;
+        // The permissions of a user that is removed show why it loses them.
+        if is_enforced && !unwanted.is_empty() {
+            let details = admin.read(&unwanted).await?;
+            store.roles_of.extend(details.roles_of);
+            store.grants_of.extend(details.grants_of);
+        }
         let is_withdrawn = |role: &str, range: &Range| {
             let mut grants = wanted.get(role).into_iter().flat_map(|wanted| &wanted.grants);
             owned_users(&store).any(|name| name == role)
@@ -130,12 +144,15 @@ impl Known {
                 && !grants.any(|grant| grant.range == *range && grant.kind != PermissionKind::Read)
         };
         correct_fences(context, &*admin, members.cluster_id, is_withdrawn, &[]).await?;
-        let session =
-            Session { context, fenced: members.read_fences(&*admin).await?, admin, store, is_enforced };
+        let session = Session {
+            context,
+            fenced: members.read_fences(&*admin).await?,
+            admin,
+            store,
+            is_enforced,
+            recorder,
+        };
 
-        let unwanted =
-            owned_users(&session.store).filter(|name| !wanted.contains_key(*name) && !kept.contains(*name));
-        let names: Vec<String> = wanted.keys().cloned().chain(unwanted.map(str::to_owned)).collect();
         let each: Vec<_> = names
             .iter()
             .map(|name| session.sync_user(name, wanted.get(name), self.credentials.get(name)))
@@ -166,7 +183,14 @@ impl Known {
             correct_fences(context, &*session.admin, members.cluster_id, |_, _| false, &withheld).await?;
         }
 
-        let change_count: u64 = applied.iter().flat_map(|applied| &applied.confirmed).map(|_| 1).sum();
+        let has_changed = applied.iter().any(|applied| !applied.confirmed.is_empty());
+        let role_changes = recorder.announce_role_changes(&session.store, has_changed).await;
+        for change in &role_changes {
+            session.send(change).await?;
+        }
+
+        let changes = applied.iter().flat_map(|applied| &applied.confirmed).chain(&role_changes);
+        let change_count: u64 = changes.map(|_| 1).sum();
         self.auth_revision = before.map(|(id, revision)| (id, revision + change_count));
         let mut states = BTreeMap::new();
         self.credentials.clear();
@@ -209,18 +233,21 @@ impl Session<'_> {
         let mut credential = None;
         let result = async {
             let Some(wanted) = wanted else {
+                self.announce_loss(name, &[]).await;
                 return self.apply(changes_to_remove(&self.store, name), &mut confirmed).await;
             };
-            self.apply(
-                changes_to_update(&self.store, name, wanted, &self.fenced).map_err(|_| InEtcd::Taken)?,
-                &mut confirmed,
-            )
-            .await?;
+            let changes =
+                changes_to_update(&self.store, name, wanted, &self.fenced).map_err(|_| InEtcd::Taken)?;
+            self.announce_loss(name, &wanted.grants).await;
+            self.apply(changes, &mut confirmed).await?;
             // Logins run one at a time, so they come after the permissions.
             let Some(wanted) = &wanted.credential else { return Ok(()) };
             let has_wanted_credential =
                 self.has_credential(name, wanted, known).await.map_err(InEtcd::Failed)?;
             if has_wanted_credential == Some(false) {
+                if self.is_enforced {
+                    self.recorder.before_replacement(name).await;
+                }
                 self.apply(replacement(name, wanted.clone()), &mut confirmed).await?;
             }
             credential = has_wanted_credential.map(|_| wanted.clone());
@@ -228,6 +255,13 @@ impl Session<'_> {
         };
         let result = result.await;
         Applied { confirmed, result, credential }
+    }
+
+    /// Without auth a user loses nothing that a new connection would not get again.
+    async fn announce_loss(&self, name: &str, wanted: &[Grant]) {
+        if self.is_enforced {
+            self.recorder.before_update(&self.store, name, wanted).await;
+        }
     }
 
     /// Whether the user has this credential in etcd; `None` if that cannot be found out, and does not matter.
@@ -250,11 +284,16 @@ impl Session<'_> {
     /// Sends changes in order, until one fails.
     async fn apply(&self, changes: Vec<AuthChange>, confirmed: &mut Vec<AuthChange>) -> Result<(), InEtcd> {
         for change in changes {
-            self.context.may_write().map_err(|error| InEtcd::Failed(error.to_string()))?;
-            self.admin.change(&change).await.map_err(InEtcd::Failed)?;
-            tracing::debug!(?change, "changed in etcd");
+            self.send(&change).await.map_err(InEtcd::Failed)?;
             confirmed.push(change);
         }
+        Ok(())
+    }
+
+    async fn send(&self, change: &AuthChange) -> Result<(), NoAnswer> {
+        self.context.may_write().map_err(|error| error.to_string())?;
+        self.admin.change(change).await?;
+        tracing::debug!(?change, "changed in etcd");
         Ok(())
     }
 }

@@ -5,6 +5,7 @@
 
 mod etcd;
 mod objects;
+mod recorder;
 mod sizes;
 mod sync;
 mod watch;

@@ -26,12 +26,14 @@ use quorate_plan::users::consent::{Verdict, judge_all};
 use quorate_plan::users::secret;
 use quorate_plan::users::status::{InEtcd, Obstacle, SecretOutcome, UserChecks, status};
 use quorate_plan::users::usage::{Ranges, restrict_over_budget};
+use quorate_plan::users::withdrawals::Cause;
 use rand::distr::{Alphanumeric, SampleString};
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::etcd::{Known, Members};
 use super::objects;
+use super::recorder::{Recorder, Unsynced};
 use super::sizes::Sizes;
 use crate::change::Key;
 use crate::cluster::apply::issue::issue_client;
@@ -63,6 +65,8 @@ pub(super) struct State {
     unsaved_passwords: BTreeMap<String, String>,
     /// New certificates that the ledger may have, and the Secret does not, by user. They are used again, so that the ledger does not fill.
     unwritten_certificates: BTreeMap<String, Fields>,
+    /// Why users have lost access in etcd, if the ledger could not be written.
+    unrecorded_withdrawals: BTreeSet<Cause>,
 }
 
 /// The outcome of a sync.
@@ -173,14 +177,23 @@ pub(super) async fn sync_users(
     }
 
     state.known.disconnect();
-    let in_etcd = match (&cluster, obstacle) {
-        (Ok(cluster), None) => change_etcd(context, cluster, &users, &kept, state)
-            .await?
-            .map_err(|why| Obstacle::unreachable(why, &stopping)),
+    let cluster = cluster.as_ref().ok();
+    let recorder = cluster.map(|cluster| cluster.recorder(context, &ledger, &state.consents.1, &users));
+    let in_etcd = match (cluster.zip(recorder.as_ref()), obstacle) {
+        (Some((cluster, recorder)), None) => {
+            match change_etcd(cluster, &users, &kept, &mut state.known, recorder).await? {
+                Ok(states) => Ok(states),
+                Err(Unsynced::Failed(why)) => Err(Obstacle::unreachable(why, &stopping)),
+                Err(Unsynced::LedgerChanged) => return Ok(Outcome::Failed(Duration::ZERO)),
+            }
+        }
         (_, obstacle) => Err(obstacle.unwrap_or(Obstacle::Missing)),
     };
-    let cluster = cluster.as_ref().ok();
-    let mut has_failed = note_failure(context, cluster, &in_etcd, has_users, &state.known);
+    let mut has_failed = match recorder {
+        Some(recorder) => recorder.finish(&in_etcd, &mut state.unrecorded_withdrawals).await,
+        None => false,
+    };
+    has_failed |= note_failure(context, cluster, &in_etcd, has_users, &state.known);
     let with_states = users.into_iter().map(|user| {
         let found = in_etcd
             .as_ref()
@@ -200,15 +213,11 @@ pub(super) async fn sync_users(
         );
         (user, found, draft)
     });
-    let drafts: Vec<_> = with_drafts.collect();
-    let issued: Vec<_> = drafts
-        .iter()
-        .filter_map(|(.., draft)| draft.as_ref().ok())
-        .map(|draft| draft.issued.as_slice())
-        .collect();
+    let mut drafts: Vec<_> = with_drafts.collect();
+    let to_record: Vec<_> = drafts.iter_mut().map(|(.., draft)| draft).collect();
     let recorded = match ledger {
-        Ok(Some(_)) => record_certificates(context, cluster, &issued).await,
-        Ok(None) => Ok(issued.iter().all(|one| one.is_empty())),
+        Ok(Some(_)) => record_certificates(context, cluster, to_record).await,
+        Ok(None) => Ok(to_record.iter().flat_map(|draft| draft.iter()).all(|draft| draft.issued.is_empty())),
         Err(why) => Err(why),
     };
     let of_cluster = cluster.map_or_default(Cluster::circumstances);
@@ -332,6 +341,30 @@ impl Cluster {
         }
     }
 
+    fn awaits_auth(&self) -> bool {
+        self.object.status.as_ref().is_some_and(EtcdClusterStatus::awaits_auth)
+    }
+
+    fn recorder<'a>(
+        &'a self,
+        context: &'a Context,
+        ledger: &'a Result<Option<Ledger>, String>,
+        consents: &'a [NamespaceAccess],
+        users: &[User],
+    ) -> Recorder<'a> {
+        let requesting = users.iter().filter(|user| user.is_revoked).map(|user| user.object.etcd_name());
+        let cluster_id = self.object.cluster_id().and_then(|id| id.parse().ok());
+        Recorder {
+            context,
+            cluster: &self.desired,
+            ledger,
+            consents,
+            requesting: requesting.collect(),
+            is_closed: self.awaits_auth() && context.memory.awaits_users(&self.desired.uid, cluster_id),
+            notes: tokio::sync::Mutex::default(),
+        }
+    }
+
     /// Whether the users wait for the members to accept the CA. Such an answer wakes no sync.
     fn awaits_answers(&self, serves: bool) -> bool {
         !self.answers.is_unanimous() || self.answers.worst == Acceptance::Unknown && serves
@@ -379,13 +412,15 @@ async fn revoke_certificates(
 }
 
 /// Records [`Draft::issued`] of all users, also certificates that were issued before the ledger (format 3, release 0.2.0). Returns `false` if
-/// another sync must follow, because a certificate that should be revoked was not in the ledger.
+/// another sync must follow, because a certificate that should be revoked was not in the ledger. A draft whose certificate finds no space
+/// there is replaced by that failure.
 async fn record_certificates(
     context: &Context,
     cluster: Option<&Cluster>,
-    issued: &[&[(Holder, String)]],
+    drafts: Vec<&mut Result<Draft, SecretOutcome>>,
 ) -> Result<bool, String> {
     let Some(cluster) = cluster else { return Ok(true) };
+    let issued: Vec<_> = drafts.iter().flat_map(|draft| draft.iter()).map(|draft| &draft.issued).collect();
     if issued.iter().all(|one| one.is_empty()) {
         return Ok(true);
     }
@@ -398,7 +433,12 @@ async fn record_certificates(
         .await?
         .ok_or_else(|| ledger::describe_missing_ledger(&cluster.desired))?;
     let mut replaced = issued.iter().flat_map(|one| one.iter().skip(1));
-    Ok(replaced.all(|(_, certificate)| ledger.is_revoked(certificate)))
+    let are_replaced_revoked = replaced.all(|(_, certificate)| ledger.is_revoked(certificate));
+    let is_left_out = |draft: &Draft| draft.issued.iter().any(|(_, certificate)| !ledger.has(certificate));
+    for draft in drafts.into_iter().filter(|draft| draft.as_ref().is_ok_and(is_left_out)) {
+        *draft = Err(SecretOutcome::Failed(ledger::describe_full_ledger(&cluster.desired)));
+    }
+    Ok(are_replaced_revoked)
 }
 
 fn has_revoked_certificate(ledger: Option<&Ledger>, fields: &Fields) -> bool {
@@ -481,18 +521,19 @@ fn choose_credentials(users: &mut [User], unsaved: &mut BTreeMap<String, String>
 }
 
 async fn change_etcd(
-    context: &Context,
     cluster: &Cluster,
     users: &[User],
     kept: &BTreeSet<String>,
-    state: &mut State,
-) -> Result<Result<BTreeMap<String, InEtcd>, String>, ReconcileError> {
+    known: &mut Known,
+    recorder: &Recorder<'_>,
+) -> Result<Result<BTreeMap<String, InEtcd>, Unsynced>, ReconcileError> {
+    let context = recorder.context;
     let Some((cluster_id, identity)) =
         cluster.object.cluster_id().and_then(|id| id.parse().ok()).zip(cluster.root.clone())
     else {
-        return Ok(Err("the operator's certificate is missing or damaged".to_owned()));
+        return Ok(Err("the operator's certificate is missing or damaged".to_owned().into()));
     };
-    let has_clients = !cluster.object.status.as_ref().is_some_and(EtcdClusterStatus::awaits_auth);
+    let has_clients = !cluster.awaits_auth();
     let (addresses, read_limits) = objects::list_member_addresses(context, &cluster.desired).await?;
     let connector = context.auth_store.clone();
     let members = Members { connector, cluster_id, addresses, identity, has_clients, read_limits };
@@ -506,7 +547,7 @@ async fn change_etcd(
             )
         })
         .collect();
-    Ok(state.known.sync(context, members, &wanted, kept).await)
+    Ok(known.sync(context, members, &wanted, kept, recorder).await)
 }
 
 /// Writes the Secret and the status of a user, and removes its finalizer if it has no access. `unrecorded` is the reason why the

@@ -1,6 +1,6 @@
 //! Wakes a cluster when one of its EtcdUsers is edited, or when it changes in a way that matters to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use kube::ResourceExt;
@@ -23,6 +23,8 @@ struct Index {
     /// The hash of each EtcdUser, and the cluster that it names.
     users: BTreeMap<Key, (u64, Key)>,
     clusters: BTreeMap<Key, u64>,
+    /// The clusters that have revoked certificates.
+    with_revocations: BTreeSet<Key>,
 }
 
 pub(super) fn watch_users(scopes: &[Scope], context: &Arc<Context>) -> Watches<EtcdCluster> {
@@ -83,8 +85,14 @@ impl Index {
             let mut conditions = field("/status/conditions")?.as_array()?.iter();
             conditions.find(|condition| condition.get("type") == Some(&type_.into()))?.get(name)
         };
-        let status =
-            ["/status/clusterID", "/status/auth", "/status/authority", "/status/plainPeerPort"].map(field);
+        let status = [
+            "/status/clusterID",
+            "/status/auth",
+            "/status/authority",
+            "/status/plainPeerPort",
+            "/status/revocations/list",
+        ]
+        .map(field);
         let hash = fingerprint(&json!([
             cluster.uid(),
             cluster.metadata.generation,
@@ -93,18 +101,24 @@ impl Index {
             condition(READY, "status"),
             condition(CERTIFICATES_VALID, "reason")
         ]));
+        let has_revocations = field("/status/revocations").is_some();
+        let had_revocations = self.with_revocations.remove(&key);
         let has_changed = if event_kind == EventKind::Deleted {
             self.clusters.remove(&key);
             true
         } else {
+            self.with_revocations.extend(has_revocations.then(|| key.clone()));
             self.clusters.insert(key.clone(), hash) != Some(hash)
         };
+        // Roles of revoked certificates must be read from a backup, added, or removed (U-11).
+        let is_closed = field("/status/bootstrap/awaitsAuth").is_some();
+        let roles_matter = is_closed || has_revocations || had_revocations;
         // A cluster without EtcdUsers may still have their users, from a backup. That matters only with auth.
         let matters = || {
             field("/spec/auth/enabled") == Some(&Value::Bool(true))
                 || self.users.values().any(|(_, named)| *named == key)
         };
-        (has_changed && matters()).then_some(key)
+        (has_changed && (roles_matter || matters())).then_some(key)
     }
 }
 
@@ -149,5 +163,21 @@ mod tests {
         };
         assert!(!wakes("open", false, "1", 1));
         assert!(wakes("main", true, "1", 1) && !wakes("main", true, "1", 2) && wakes("main", true, "2", 2));
+    }
+
+    #[test]
+    fn revocations_wake_a_cluster_without_auth_and_users() {
+        let mut index = Index::default();
+        let mut wakes = |status: Value| {
+            index.cluster(&object("main", 1, &json!({}), &status), EventKind::Changed).is_some()
+        };
+        assert!(
+            wakes(json!({"clusterID": "1", "bootstrap": {"awaitsAuth": true}})),
+            "it has started from a backup"
+        );
+        assert!(!wakes(json!({"clusterID": "2"})));
+        assert!(wakes(json!({"clusterID": "2", "revocations": {"list": "a"}})));
+        assert!(wakes(json!({"clusterID": "2"})), "the last certificate has expired");
+        assert!(!wakes(json!({"clusterID": "3"})));
     }
 }

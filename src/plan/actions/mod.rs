@@ -164,8 +164,8 @@ pub enum Ensure {
     EndAlias { name: String, uid: String },
     /// Deletes the Service with the address of a hostname that no alias has any more.
     EndAddress { name: String, uid: String },
-    /// Writes the revocation list of this ledger, and creates its ConfigMap if that is missing.
-    Revocations(crate::tls::revocation::Ledger),
+    /// Writes this ledger and its revocation list, and creates their ConfigMap if that is missing.
+    Revocations(Box<crate::tls::revocation::Ledger>),
     /// Turns etcd's auth on or off.
     Auth(bool),
     /// Server-side apply to an object of this cluster.

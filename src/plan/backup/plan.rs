@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use quorate_api::EtcdCluster;
 use quorate_api::backup::BackupStatus;
+use quorate_report::backup::name;
 use serde_json::Value;
 
 use super::hibernation;
@@ -88,7 +89,7 @@ impl<'a> Inputs<'a> {
     }
 
     /// Identifies the reason for an extra backup; the text stays the same until that backup is made. The reasons are a new cluster ID,
-    /// a minor upgrade, a backup before a hibernation that has failed, and a missed run.
+    /// a minor upgrade, a backup before a hibernation that has failed, a missed run, and a revocation.
     fn backup_occasion(self) -> Option<String> {
         let Self { task, observed, cluster, status, .. } = self;
         let id = cluster.cluster_id()?;
@@ -117,14 +118,25 @@ impl<'a> Inputs<'a> {
             // The Job for the first backup is still to come.
             return None;
         }
-        let due = find_missed_run(
+        let missed_run = find_missed_run(
             task.schedule.as_ref()?,
             status,
             observed.job.as_ref()?,
             &observed.jobs,
             self.now,
-        )?;
+        );
+        let due = missed_run.or_else(|| self.unsaved_revocation())?;
         Some(format!("{id} {due}"))
+    }
+
+    /// The time of a revocation that the last backup may lack (U-11). A Job that runs may save it.
+    fn unsaved_revocation(self) -> Option<Timestamp> {
+        let revocations = self.cluster.status.as_ref()?.revocations.as_ref()?;
+        let requested: Timestamp = revocations.backup_after.as_ref()?.parse().ok()?;
+        // The time in the name is taken before the snapshot, and that in the status after it.
+        let began = name::parse(&self.status.last.as_ref()?.file)?.made()?;
+        let is_unsaved = began <= requested.as_millisecond();
+        (is_unsaved && !self.observed.jobs.iter().any(ScheduleJob::is_unfinished)).then_some(requested)
     }
 
     /// The Job of an EtcdBackup, or a schedule's first one, if it must be created. A Job cannot be changed, and one that has ended is

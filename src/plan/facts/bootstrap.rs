@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_api::cluster::BootstrapStatus;
 use quorate_etcd::MemberId;
 
-use super::access::needs_auth_first;
+use super::access::begins_closed;
 use super::existing_volumes::volumes_of_earlier_clusters;
 use crate::desired::Desired;
 use crate::names;
@@ -25,7 +25,7 @@ pub(crate) fn new_bootstrap_record(inputs: Inputs, incarnation: i32, replicas: i
         token: bootstrap_token(desired, incarnation),
         beside: volumes_of_earlier_clusters(inputs).map(|(name, _)| name.clone()).collect(),
         adopted: observed.record.bootstrap.as_ref().and_then(|bootstrap| bootstrap.adopted.clone()),
-        awaits_auth: needs_auth_first(desired),
+        awaits_auth: begins_closed(desired),
     }
 }
 

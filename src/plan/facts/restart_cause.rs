@@ -4,6 +4,7 @@ use jiff::SignedDuration;
 use quorate_api::cluster::RepairMode;
 use quorate_api::replacement::Phase;
 
+use super::access::restarts_for_withdrawal;
 use super::defragmentation::must_restart;
 use super::loaded_files::restarts_for_renewed_ca;
 use super::replacement::RunningReplacement;
@@ -36,6 +37,8 @@ pub(crate) enum RestartCause {
     Defragmentation,
     #[error("its file system is enlarged only when a Pod starts")]
     Expansion,
+    #[error("access was withdrawn, and only a restart ends the watches that were open then")]
+    Withdrawal,
 }
 
 impl RestartCause {
@@ -43,7 +46,11 @@ impl RestartCause {
     pub(crate) fn needs_slot(self) -> bool {
         match self {
             Self::Edited | Self::Authorities | Self::RenewedCa => true,
-            Self::Requested | Self::Resources | Self::Defragmentation | Self::Expansion => false,
+            Self::Requested
+            | Self::Resources
+            | Self::Defragmentation
+            | Self::Expansion
+            | Self::Withdrawal => false,
         }
     }
 }
@@ -58,6 +65,9 @@ pub(crate) fn find_restart_cause(inputs: Inputs, name: &str, pod: &MemberPod) ->
         Some(Drift::Requested) => return Some(RestartCause::Requested),
         Some(Drift::Edited) if !waits => return Some(RestartCause::Edited),
         Some(Drift::Edited | Drift::Resources | Drift::EditedBefore | Drift::AtNextRestart) | None => {}
+    }
+    if restarts_for_withdrawal(inputs, pod) {
+        return Some(RestartCause::Withdrawal);
     }
     if restarts_for_renewed_ca(inputs, name, pod) {
         return Some(RestartCause::RenewedCa);

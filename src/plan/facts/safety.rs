@@ -14,6 +14,7 @@ use quorate_api::consistency::RemovalCheckState;
 use quorate_etcd::quorum::{can_do_without, others_have_quorum};
 use quorate_etcd::survey::{Alarm, Answer, Survey};
 
+use super::access::restarts_before_opening;
 use super::illness::avoided_member;
 use super::owned::owns_pod;
 use super::roster::{Member, Roster};
@@ -139,6 +140,7 @@ fn check_restart(
     let is_withdrawn = |member: &Member| {
         withdrawn.is_some_and(|withdrawn| withdrawn.id == member.id)
             || avoided_member(roster.inputs) == Some(&member.name)
+            || restarts_before_opening(roster.inputs)
     };
     let serves = |member: &Member| {
         member.pod.is_some_and(|pod| {

@@ -4,6 +4,7 @@
 use quorate_api::cluster::AwaitedBackup;
 use quorate_etcd::version::Minor;
 
+use super::access::restarts_for_withdrawal;
 use super::loaded_files::needs_renewed_ca_now;
 use super::maintenance;
 use crate::desired::{Desired, settings};
@@ -21,8 +22,11 @@ pub fn is_pending(desired: &Desired, record: &Record) -> bool {
 pub(crate) fn awaited_backup(inputs: Inputs) -> Option<AwaitedBackup> {
     let Inputs { desired, observed } = inputs;
     // A backup made now could be days old when the window opens. But an urgent restart must not wait for the backup for ever.
-    let is_urgent =
-        |(name, pod): (&String, &MemberPod)| pod.restart_requested || needs_renewed_ca_now(inputs, name, pod);
+    let is_urgent = |(name, pod): (&String, &MemberPod)| {
+        pod.restart_requested
+            || needs_renewed_ca_now(inputs, name, pod)
+            || restarts_for_withdrawal(inputs, pod)
+    };
     if maintenance::delays_roll_outs(inputs) && !observed.pods.iter().any(is_urgent) {
         return None;
     }

@@ -81,6 +81,8 @@ pub struct PodIdentity<'a> {
     pub serves: bool,
     /// Whether etcd refuses the certificates in the cluster's revocation list.
     pub checks_revocations: bool,
+    /// The value of [`names::AFTER_WITHDRAWAL`].
+    pub withdrawal_stamp: Option<jiff::Timestamp>,
     /// Whether this is the placeholder member from which the template's hash is computed. Running Pods store that hash since 0.1.0
     /// (format 1), so whatever later releases add to every Pod is left out when this is true.
     pub is_template: bool,
@@ -121,6 +123,7 @@ impl<'a> PodIdentity<'a> {
             votes: true,
             serves: false,
             checks_revocations: false,
+            withdrawal_stamp: None,
             is_template: false,
             volume_bytes: None,
             placed: false,
@@ -182,6 +185,9 @@ pub(crate) fn typed_pod(desired: &Desired, member: &PodIdentity) -> PodManifest 
         (names::SETTINGS, &settings::hash(desired)),
         (names::RESOURCES, &json!(desired.spec.resources).to_string()),
     ]));
+    if let Some(stamp) = member.withdrawal_stamp {
+        pod.annotate(string_map([(names::AFTER_WITHDRAWAL, stamp.to_string().as_str())]));
+    }
     if let Some(from) = member.starts_from {
         restore::add_backup_to_pod(&mut pod, desired, from);
     }

@@ -101,6 +101,8 @@ pub struct MemberPod {
     pub checks_revocations: bool,
     /// Hash of the revocation list of which its kubelet was last notified.
     pub revoked: Option<String>,
+    /// The annotation [`names::AFTER_WITHDRAWAL`].
+    pub withdrawal_stamp: Option<jiff::Timestamp>,
     /// Whether etcd compares its data with the other members' when it starts.
     pub checked: bool,
     /// Whether etcd gives free space of its database back when it starts.

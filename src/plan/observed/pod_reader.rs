@@ -118,6 +118,10 @@ impl MemberPod {
                 .iter()
                 .any(|argument| argument.starts_with(quorate_etcd::flags::REVOCATION_LIST)),
             revoked: pod.annotations().get(names::REVOKED).cloned(),
+            withdrawal_stamp: pod
+                .annotations()
+                .get(names::AFTER_WITHDRAWAL)
+                .and_then(|stamp| stamp.parse().ok()),
             checked: is_checked(&etcd_command(pod)),
             defragments: defragments_at_start(&etcd_command(pod)),
             limits: pod_limits(pod),

@@ -14,7 +14,9 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use quorate_api::backup::RestoredFrom;
-use quorate_api::cluster::{AuthorityStatus, EtcdCluster, EtcdClusterStatus, MemberStatus, VersionStatus};
+use quorate_api::cluster::{
+    AuthorityStatus, EtcdCluster, EtcdClusterStatus, MemberStatus, RevocationsStatus, VersionStatus,
+};
 use quorate_api::condition;
 use quorate_api::condition::{READY, STALLED, Statement};
 use quorate_api::db_usage::DbUsage;
@@ -30,11 +32,12 @@ use self::summary::{Summary, statement_of};
 use crate::actions::finding::Finding;
 use crate::desired::Desired;
 use crate::desired::quota::{effective_quota, quota_of_members};
-use crate::facts::{aliases, last_good};
+use crate::facts::{access, aliases, last_good};
 use crate::names;
 use crate::observed::record::Record;
 use crate::observed::{Inputs, Observed};
 use crate::tls::credentials::{Auth, RotationStage, SecretState};
+use crate::tls::revocation::listed_version;
 
 /// The new status, after an observation and a plan.
 pub fn status(
@@ -81,6 +84,7 @@ pub fn status(
     status.roll_out = roll_out(&summary);
     status.proven_settings = last_good::settings_to_record(summary.inputs);
     status.authority = ca_status(before, observed);
+    status.revocations = revocations_status(summary.inputs);
     status.auth = observed.credentials.auth.map(Auth::word).map(str::to_owned).or(status.auth);
     status.fenced_by = observed.credentials.fenced_by.clone().unwrap_or(status.fenced_by);
     note_source(&mut status, observed);
@@ -218,6 +222,12 @@ pub(crate) fn ca_status(before: &EtcdClusterStatus, observed: &Observed) -> Opti
         rotation: rotation.map(str::to_owned),
         handled_request: authority.handled_request.clone(),
     })
+}
+
+fn revocations_status(inputs: Inputs) -> Option<RevocationsStatus> {
+    let list = access::revocations_config_map(inputs).and_then(listed_version)?.to_owned();
+    let backup_after = access::withdrawals(inputs).backup_requested().map(|time| format!("{time:.0}"));
+    Some(RevocationsStatus { list, backup_after })
 }
 
 /// The size of the largest database, and the quota that the members have.

@@ -1,5 +1,5 @@
 //! Decides about the EtcdUsers of one cluster: what each is granted ([`consent`]), how etcd gets there ([`changes`]), what its Secret
-//! holds ([`secret`]), how much it stores ([`usage`]), and its [`status`].
+//! holds ([`secret`]), how much it stores ([`usage`]), its [`status`], and when members restart for what it has lost ([`withdrawals`]).
 //!
 //! # Invariants
 //!
@@ -12,6 +12,13 @@
 //! - U-5: nothing changes in etcd during a handover, because the guests' EtcdCluster may have EtcdUsers, too.
 //! - U-8: a cluster that begins with auth has no member in its Service before auth is on and its users match their specs. In the data
 //!   of a backup they have neither role nor password until then. A user whose own objects cannot be written has no access, and is not waited for.
+//! - U-9: a member whose Pod is older than the loss of a right to read, or than the revocation of a certificate, is restarted: etcd checks
+//!   a watch only when it is created. The roll-out begins at once after a withdrawn consent or a request for a revocation, and otherwise
+//!   within a day. Until it has ended, the status says so. Without auth only certificates count.
+//! - U-10: such roll-outs are ten minutes apart, because each change of leader renews all leases. Tenants can start one a day by their
+//!   requests, and one a day by their edits; or one in each maintenance window instead. Only U-11 does not wait.
+//! - U-11: each revoked certificate is an empty role in etcd until it expires, and so is in every later backup. A cluster that starts from
+//!   a backup has no member in its Service whose Pod is older than the list with these certificates.
 //!
 //! U-6 and U-7, on revoked certificates, are in [`crate::tls::revocation`].
 
@@ -20,3 +27,4 @@ pub mod consent;
 pub mod secret;
 pub mod status;
 pub mod usage;
+pub mod withdrawals;

@@ -437,7 +437,7 @@ fn is_starting_or_joining(member: &MemberStatus) -> bool {
 /// Conditions that report a problem or current work, the worst first.
 fn abnormal_conditions(status: &EtcdClusterStatus) -> Vec<&Condition> {
     /// Types in the order of their importance, each with its normal status.
-    const BY_IMPORTANCE: [(&str, &str); 11] = [
+    const BY_IMPORTANCE: [(&str, &str); 12] = [
         (condition::STALLED, "False"),
         // Paused comes early, because a paused operator does not do what the other conditions announce.
         (condition::PAUSED, "False"),
@@ -449,6 +449,7 @@ fn abnormal_conditions(status: &EtcdClusterStatus) -> Vec<&Condition> {
         (condition::CERTIFICATES_VALID, "True"),
         (condition::FOREIGN_VOLUMES, "False"),
         (condition::UP_TO_DATE, "True"),
+        (condition::REVOCATION_PENDING, "False"),
         (condition::RECONCILING, "False"),
     ];
     // The advice of an outdated status may be wrong by now.

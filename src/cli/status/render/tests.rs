@@ -536,6 +536,16 @@ fn a_fence_is_shown_and_only_one_without_a_mirror_is_to_be_lifted() {
 }
 
 #[test]
+fn withdrawn_access_that_goes_on_is_shown_until_it_ends() {
+    let mut cluster = samples::healthy();
+    let pending = serde_json::json!({"type": "RevocationPending", "status": "True", "reason": "RollOutPending",
+        "message": "Access was withdrawn. The restart begins at noon.", "lastTransitionTime": "2026-01-02T03:04:05Z"});
+    cluster.status.as_mut().unwrap().conditions.push(serde_json::from_value(pending).unwrap());
+    let shown = render_details(&cluster, &Related::default(), &samples::style());
+    assert!(shown.contains("The restart begins at noon.") && !shown.contains("Nothing to do"), "{shown}");
+}
+
+#[test]
 fn a_site_says_whether_it_leads_or_follows_and_why_its_mirror_is_stalled() {
     use serde_json::{Value, json};
     let shown = |namespace: &str, cluster: Value, status: Value| {

@@ -7,7 +7,7 @@ use quorate_plan::manifests::metadata;
 use quorate_plan::names;
 use quorate_plan::observed::Inputs;
 use quorate_plan::tls::credentials::SecretState;
-use quorate_plan::tls::revocation::{CRL_FILE, ISSUED, Ledger};
+use quorate_plan::tls::revocation::{CRL_FILE, Ledger};
 use serde_json::json;
 
 use super::issue::revocation_list;
@@ -33,8 +33,7 @@ pub(super) async fn put_revocation_list(
     if let Some(stored) = revocations_config_map(inputs) {
         let patch = json!({
             "metadata": {"resourceVersion": stored.pointer("/metadata/resourceVersion"), "annotations": {names::REVOKED: ledger.version()}},
-            // kubectl stores a list in PEM as text, and the apiserver refuses a key that is in both maps.
-            "data": {ISSUED: json!(ledger).to_string(), CRL_FILE: null},
+            "data": ledger.data(),
             "binaryData": list,
         });
         return merge_patch(context, desired, kind, &name, &patch).await;

@@ -43,7 +43,11 @@ pub(super) async fn observe(
     status: Option<&EtcdClusterStatus>,
     comparison_request: Option<String>,
 ) -> Result<Observed, ObserveError> {
+    // This comes first, so that the objects have all that the sync has written (U-11).
+    let cluster_id = status.and_then(|status| status.cluster_id.as_ref()?.parse().ok());
+    let awaits_users = context.memory.awaits_users(&desired.uid, cluster_id);
     let mut in_kubernetes = Box::pin(read_objects(context, desired, status)).await?;
+    in_kubernetes.credentials.awaits_users = awaits_users;
     let (survey, members) = Box::pin(ask_members(context, desired, status, &mut in_kubernetes)).await;
     let InKubernetes { record, pods, addresses, volumes, credentials, objects } = in_kubernetes;
 
@@ -106,7 +110,6 @@ async fn ask_members(
     credentials.presented = presented;
     credentials.auth = auth;
     credentials.fenced_by = fenced_by;
-    credentials.awaits_users = context.memory.awaits_users(&desired.uid, record.cluster_id);
     credentials.users_failure = context.memory.users_failure(&desired.uid);
     let tls_failures = tls_failures(context, desired, credentials, addresses, &survey).await;
     credentials.refused_by = refused_by(desired, credentials, &tls_failures);

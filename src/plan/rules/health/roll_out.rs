@@ -10,7 +10,7 @@ use crate::actions::wait::Wait;
 use crate::desired::Desired;
 use crate::desired::window::opens_next;
 use crate::facts::restart_cause::RestartCause;
-use crate::facts::{canary, maintenance, restart_cause};
+use crate::facts::{access, canary, maintenance, restart_cause};
 use crate::observed::Inputs;
 use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
@@ -51,16 +51,19 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
     let pods = recorded.clone().filter_map(|name| Some((name.as_str(), observed.pods.get(name)?)));
     let (ending, pods): (Vec<_>, Vec<_>) = pods.partition(|(_, pod)| pod.deleting);
     // The last restart is still reported while its Pod is being deleted: the member answers and is ready until its kubelet acts.
-    let last_restarting = ending
-        .iter()
-        .find(|(_, pod)| matches!(Drift::of(desired, pod), Some(Drift::Edited | Drift::Requested)));
+    let last_restarting = ending.iter().find(|(_, pod)| {
+        matches!(Drift::of(desired, pod), Some(Drift::Edited | Drift::Requested))
+            || access::restarts_for_withdrawal(inputs, pod)
+    });
     let due: Vec<(&str, RestartCause)> = pods
         .iter()
         .filter_map(|(name, pod)| Some((*name, restart_cause::find_restart_cause(inputs, name, pod)?)))
         .collect();
     let cluster = desired.name.as_str();
-    let has_due_restart =
-        due.iter().any(|(_, cause)| matches!(cause, RestartCause::Edited | RestartCause::Requested));
+    let is_listed = |cause: &RestartCause| {
+        matches!(cause, RestartCause::Edited | RestartCause::Requested | RestartCause::Withdrawal)
+    };
+    let has_due_restart = due.iter().any(|(_, cause)| is_listed(cause));
     let resizing = pods.iter().find_map(|(name, pod)| Some((*name, pod.resizing.as_ref()?)));
     if !has_due_restart && let Some((name, why)) = resizing {
         return Some(RollOut::ResizePending { cluster, name, why });
@@ -73,7 +76,7 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
         due.iter().filter(|(_, cause)| *cause == RestartCause::Resources).map(|(name, _)| *name).collect();
     let (replaced, to_restart): (Vec<&str>, Vec<&str>) = due
         .iter()
-        .filter(|(_, cause)| matches!(cause, RestartCause::Edited | RestartCause::Requested))
+        .filter(|(_, cause)| is_listed(cause))
         .map(|(name, _)| *name)
         .partition(|name| restart_cause::is_replaced_instead(inputs, name));
     let members = recorded.len();
@@ -90,6 +93,9 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
         Some(RollOut::Replaced(replaced))
     } else if !to_restart.is_empty() {
         let why = match outdated_count {
+            0 if due.iter().any(|(_, cause)| *cause == RestartCause::Withdrawal) => {
+                "Access was withdrawn".to_owned()
+            }
             0 => "A user has requested a restart".to_owned(),
             _ => format!("The roll-out has reached {done} of {members} members"),
         };

@@ -1,5 +1,5 @@
 //! Restarts members: because etcd reads the spec and the trusted CAs only when it starts; to end the connections of a member that is
-//! defragmented; for a larger volume; or because a user requests it.
+//! defragmented; for a larger volume; to end withdrawn access (U-9); or because a user requests it.
 //!
 //! A member is restarted only while every member serves, nothing blocks it ([`crate::waits`]), and its next Pod can run (I-18). The
 //! leader comes last, after the leadership has moved to a restarted member. A member that is being replaced, or must leave its node,
@@ -16,6 +16,7 @@ use crate::actions::wait::{DisruptionBlocker, Wait};
 use crate::actions::{Draft, Ensure, Plan, Step};
 use crate::cluster::Cluster;
 use crate::desired::settings;
+use crate::facts::access::restarts_for_withdrawal;
 use crate::facts::canary::{has_fewer_resources, has_passed, runs_spec};
 use crate::facts::defragmentation::must_restart;
 use crate::facts::loaded_files::needs_renewed_ca_now;
@@ -152,6 +153,7 @@ fn check_delay(inputs: Inputs, Due { name, pod, cause }: Due) -> Result<(), Wait
     let Inputs { desired, observed } = inputs;
     if must_restart(observed, name, pod)
         || needs_renewed_ca_now(inputs, name, pod)
+        || restarts_for_withdrawal(inputs, pod)
         || safety::awaits_edit(desired, pod)
     {
         Ok(())

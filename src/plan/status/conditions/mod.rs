@@ -7,6 +7,7 @@ mod foreign_volumes;
 mod progress;
 mod quorum_safe;
 mod ready;
+mod revocation_pending;
 mod up_to_date;
 
 use jiff::Timestamp;
@@ -24,6 +25,7 @@ use self::foreign_volumes::foreign_volumes;
 use self::progress::{progress_condition, stalled_condition};
 use self::quorum_safe::quorum_safe;
 use self::ready::ready_condition;
+use self::revocation_pending::revocation_pending;
 use self::up_to_date::up_to_date;
 use super::summary::{SERVING_MEMBER_WARNINGS, Summary, condition_from_finding};
 
@@ -50,6 +52,7 @@ pub(super) fn all_conditions(
             None
         },
         certificates_condition(summary),
+        revocation_pending(summary),
         foreign_volumes(summary.inputs),
         summary.handover_stage().map(|stage| condition_from_finding(HANDOVER, true, stage)),
         progress,

@@ -58,7 +58,7 @@ use crate::facts::safety::{Disruption, DisruptionBlocker};
 use crate::facts::scaling::{
     Joiners, adds_first, learners_at_once, next_leaving_voters, ready_to_vote, waits_for_its_turn,
 };
-use crate::facts::{budget, safety, witnesses};
+use crate::facts::{access, budget, safety, witnesses};
 use crate::observed::Inputs;
 use crate::steps::change::{ChangeCause, Departure, plan_membership_change};
 use crate::steps::join::{is_counted, is_silent, new_volumes};
@@ -95,6 +95,9 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         return;
     }
     match roster.voters.len().cmp(&wanted_voters(roster)) {
+        // A restored member may have to restart before it serves (U-11), and that would wait until all others have joined.
+        std::cmp::Ordering::Less
+            if roster.listed.len() == 1 && access::awaits_recovered_revocations(cluster.inputs) => {}
         std::cmp::Ordering::Less => scale_up(roster, &joiners, plan),
         std::cmp::Ordering::Greater => scale_down(roster, plan),
         std::cmp::Ordering::Equal => {

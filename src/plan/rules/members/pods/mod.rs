@@ -218,6 +218,7 @@ fn pod_manifest(member: &Instance, volume: &Volume) -> Option<Value> {
         serves: member.serves_from_start(volume) && !member.has_quorum_alone(),
         checks_revocations: desired.tls()
             && access::revocations_config_map(member.inputs).is_some_and(has_list),
+        withdrawal_stamp: access::withdrawals(member.inputs).newest_stamp(),
         is_template: false,
         volume_bytes: volume.bytes(),
         placed: volume.bound,
