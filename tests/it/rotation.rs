@@ -1,7 +1,7 @@
 //! Certificates over time, with real keys and a simulated clock: which members accept each other in every stage of a
 //! replacement of the certificate authorities, when the next stage begins, and which members are restarted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
@@ -11,6 +11,7 @@ use quorate::api::EtcdCluster;
 use quorate::api::cluster::{BootstrapStatus, EtcdClusterStatus};
 use quorate_etcd::error::MemberError;
 use quorate_etcd::survey::{Answer, ListedMember};
+use quorate_etcd::users::{AuthChange, REVOCATION};
 use quorate_etcd::{ClusterId, MemberId};
 use quorate_fixtures::answer;
 use quorate_operator::cluster::apply::issue::{
@@ -570,19 +571,44 @@ fn a_certificate_is_revoked_with_its_holder_and_stays_so_until_it_expires() {
     recorded.revoke_mirrors(None, start());
     assert_eq!([recorded.is_revoked(&own), recorded.is_revoked(&mirrors)], [false, true]);
     recorded.revoke_mirrors(None, start() + hours(25));
-    assert_eq!(recorded, Ledger::default());
+    assert_eq!(json!(recorded), json!({}));
 }
 
 #[test]
-fn a_namespace_that_fills_the_ledger_loses_only_its_own_revocations() {
+fn a_namespace_that_fills_the_ledger_gets_no_more_certificates_and_none_is_forgotten() {
     let (ca, mut ledger, long) = (client_ca(), Ledger::default(), "n".repeat(63));
-    let first = client_certificate(&ca);
-    ledger.record(&Holder::mirror("shop", "dc"), &first);
-    for _ in 0..2700 {
-        ledger.record(&Holder::mirror(&long, &long), &client_certificate(&ca));
-    }
-    ledger.revoke_mirrors(None, start());
-    let bytes =
-        json!(ledger).to_string().len() + revocation_list(&ledger, Some(&ca.pair), start()).unwrap().len();
-    assert!(ledger.is_revoked(&first) && ledger.revoked().count() < 2700 && bytes < 1_000_000, "{bytes}");
+    let mut is_recorded = |holder: &Holder| {
+        let certificate = client_certificate(&ca);
+        ledger.record(holder, &certificate);
+        ledger.revoke_mirrors(None, start());
+        ledger.is_revoked(&certificate)
+    };
+    let greedy = Holder::mirror(&long, &long);
+    let count = (0..2700).take_while(|_| is_recorded(&greedy)).count();
+    assert!((2000..2700).contains(&count), "{count}");
+    assert!(is_recorded(&Holder::mirror("shop", "dc")) && !is_recorded(&greedy));
+    assert_eq!(ledger.revoked().count(), count + 1);
+    let list = revocation_list(&ledger, Some(&ca.pair), start()).unwrap();
+    assert!(json!(ledger).to_string().len() + list.len() < 1_000_000);
+}
+
+#[test]
+fn the_roles_of_revoked_certificates_revoke_them_in_another_ledger_until_they_expire() {
+    let (ca, mut lost) = (client_ca(), Ledger::default());
+    let [revoked, valid] = [(); 2].map(|()| client_certificate(&ca));
+    lost.record(&Holder::mirror("shop", "dc"), &revoked);
+    lost.record(&Holder::mirror("bank", "dc"), &valid);
+    lost.revoke_mirrors(Some(&"bank".to_owned()), start());
+    let malformed = ["", "xyz/1", "0a", "0a/soon", "0a/99999999999999999", "/1"];
+    let mut roles: BTreeSet<String> = malformed.map(|rest| format!("{REVOCATION}{rest}")).into();
+    let changes = lost.role_changes(&roles, start());
+    let [AuthChange::AddRole(role)] = changes.as_slice() else { panic!("{changes:?}") };
+    roles.insert(role.clone());
+
+    let mut recovered = Ledger::default();
+    assert!(!recovered.lacks_revocations_of(&roles, start() + hours(25)));
+    recovered.unite(&roles, start());
+    assert_eq!([recovered.is_revoked(&revoked), recovered.is_revoked(&valid)], [true, false]);
+    assert_eq!((recovered.version(), recovered.role_changes(&roles, start())), (lost.version(), Vec::new()));
+    assert_eq!(recovered.role_changes(&roles, start() + hours(25)), [AuthChange::DeleteRole(role.clone())]);
 }

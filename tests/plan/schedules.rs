@@ -209,6 +209,25 @@ fn a_missed_backup_is_made_up_for_once_unless_kubernetes_does_that() {
 }
 
 #[test]
+fn a_revocation_starts_a_backup_unless_a_later_one_has_begun() {
+    let extra_job = |schedule: &Nightly| {
+        let mut schedule = schedule.clone();
+        let status = schedule.observed.cluster.as_mut().unwrap().status.as_mut().unwrap();
+        status.revocations = serde_json::from_value(json!({"list": "a", "backupAfter": at(5)})).unwrap();
+        schedule.plan(6, |inputs| inputs.extra_job())
+    };
+    let with_backup = |time: &str| {
+        let file = format!("main-a1-20260921T{time}Z.db");
+        let last = BackupMade { file, time: at(6).to_string(), ..BackupMade::default() };
+        Nightly::new().with(|one| one.status.last = Some(last))
+    };
+    assert!(extra_job(&with_backup("000459")).is_some(), "it has ended later, but begun earlier");
+    assert_eq!(extra_job(&with_backup("000501")), None);
+    assert_eq!(extra_job(&Nightly::new().with(|one| one.add_job(None, 4, JobState::Running))), None);
+    assert_eq!(extra_job(&Nightly::new().with(|one| one.spec["paused"] = true.into())), None);
+}
+
+#[test]
 fn each_hibernation_has_one_backup() {
     let mut schedule = Nightly::new().with(|one| one.cluster = json!({"state": "Hibernated"}));
     let job = schedule.extra_job(5, "Healthy").unwrap();

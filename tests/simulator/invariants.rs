@@ -375,7 +375,7 @@ fn is_edited(world: &World, pod: &str) -> bool {
     kept_version || RESTART.iter().any(|field| had[field] != cluster["spec"][field])
 }
 
-/// Whether a healthy member may be stopped: for an edit, on request, to be defragmented, or because it leaves.
+/// Whether a healthy member may be stopped: for an edit, on request, to be defragmented, for withdrawn access, or because it leaves.
 fn has_cause(world: &World, truth: &Truth, process: &str) -> bool {
     let (Some(cluster), Some(pod)) =
         (world.cluster(), world.api.all("Pod").find(|pod| uid_of(pod) == process))
@@ -390,6 +390,7 @@ fn has_cause(world: &World, truth: &Truth, process: &str) -> bool {
         || pod["metadata"]["annotations"][names::RESTART].is_string()
         || cluster["status"]["defragmentation"]["restartPodUID"] == process
         || cluster["status"]["slowMember"]["restartPodUID"] == process
+        || super::users::checks::rolls_out_withdrawal(world)
         || is_spare(pod, &cluster["spec"], truth)
         || !has_voter_label(pod) && super::contents::is_discarded(world, process)
         || !has_voter_label(pod) && (is_replaced || cluster["spec"]["handover"]["goal"] == "Give")

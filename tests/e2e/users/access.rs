@@ -7,7 +7,10 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use serde_json::{Value, json};
 
-use super::{Fields, apply, client, is_answered, is_permitted, is_refused_soon, root, secret, until};
+use super::{
+    Fields, apply, client, is_answered, is_permitted, is_refused_soon, member_uids, members_have_restarted,
+    root, secret, until,
+};
 use crate::handover::old::{shell, try_shell};
 use crate::support::{Story, eventually, in_namespace, measured, story};
 
@@ -118,7 +121,10 @@ async fn a_stolen_certificate_stays_revoked_in_a_cluster_that_is_created_again()
         story.create(shared(&[story])).await;
         let stolen = user(story, story, "app", true).await;
         // The operator does not need the Secret to know its certificate.
+        let before = member_uids(story).await;
         shell(story, "kubectl delete secret app-etcd; kubectl annotate eu app quorate.dev/revoke=1").await;
+        // Further requests on the same day restart no member.
+        members_have_restarted(story, &before).await;
         is_refused_soon(story, "main", &stolen).await;
         let second = eventually("there is a new Secret", async || secret(story, "app-etcd").await).await;
         shell(story, "kubectl annotate --overwrite eu app quorate.dev/revoke=2").await;
@@ -166,7 +172,9 @@ async fn the_certificate_of_a_mirror_ends_with_the_consent() {
             shell(app, &format!("echo '{mirror}' | kubectl apply -f -; kubectl wait em/copy --for=condition=Ready --timeout=4m")).await;
             let copied = secret(app, &quorate_plan::names::site_secret("copy", "a")).await.unwrap();
             assert!(is_answered(home, "main", &copied).await);
+            let before = member_uids(home).await;
             shell(home, "kubectl annotate ec main quorate.dev/allow-mirrors-from-").await;
+            members_have_restarted(home, &before).await;
             is_refused_soon(home, "main", &copied).await;
             shell(home, &format!("quorate ctl main -- put /later yes; {consent}")).await;
             shell(app, "until quorate ctl main -- get /later | grep yes; do sleep 1; done").await;
@@ -193,7 +201,8 @@ async fn own_certificates_hold_no_protection_back_and_their_ca_issues_those_of_u
     story("own-ca", async |story| {
         shell(story, &format!("NAMESPACE={}\n{OWN_CERTIFICATES}", story.namespace)).await;
         let mut spec = shared(&[story]);
-        spec["tls"] = json!({"mode": "Secrets", "secrets": {"server": "root", "peer": "server", "operator": "root"}});
+        spec["tls"] =
+            json!({"mode": "Secrets", "secrets": {"server": "root", "peer": "server", "operator": "root"}});
         story.create(spec).await;
         eventually("a member is in the Service", async || is_in_service(story).await.then_some(())).await;
         let unknown = secret(story, "server").await.unwrap();
@@ -202,23 +211,32 @@ async fn own_certificates_hold_no_protection_back_and_their_ca_issues_those_of_u
         assert!(try_shell(story, "quorate doctor main --interval=1s").await.1.contains("NotEnforced"));
 
         assert!(!user(story, story, "app", false).await.contains_key("tls.crt"));
-        shell(story, r#"kubectl patch secret app-etcd -p '{"stringData": {"tls.crt": "own", "tls.key": "own"}}'"#).await;
+        shell(
+            story,
+            r#"kubectl patch secret app-etcd -p '{"stringData": {"tls.crt": "own", "tls.key": "own"}}'"#,
+        )
+        .await;
         user(story, story, "another", false).await;
         assert_eq!(secret(story, "app-etcd").await.unwrap()["tls.key"], "own");
 
         let password = user(story, story, "login", true).await.remove("password");
+        let before = member_uids(story).await;
         shell(story, "kubectl annotate eu login quorate.dev/revoke=1").await;
-        let is_new = async || (secret(story, "login-etcd").await?.remove("password") != password).then_some(());
+        members_have_restarted(story, &before).await;
+        let is_new =
+            async || (secret(story, "login-etcd").await?.remove("password") != password).then_some(());
         eventually("the password is replaced, even without a CA", is_new).await;
 
         story.patch(json!({"tls": {"caSecretRef": {"name": "sub"}}})).await;
-        let has_certificate = async || secret(story, "another-etcd").await.filter(|fields| fields.contains_key("tls.crt"));
+        let has_certificate =
+            async || secret(story, "another-etcd").await.filter(|fields| fields.contains_key("tls.crt"));
         let issued = eventually("the user has a certificate", has_certificate).await;
         assert!(is_permitted(client(story, "main", &issued).await.unwrap().put("/app/a", "", None).await));
+        let before = member_uids(story).await;
         story.patch(json!({"tls": {"secrets": {"server": "server"}}})).await;
         story.condition("CertificatesValid", "CertificateExpiring").await;
-        let restarted = "until kubectl get pod main-0 -o yaml | grep crl-file; do sleep 1; done; kubectl wait pod/main-0 --for=condition=Ready --timeout=3m";
-        shell(story, &format!("{restarted}; kubectl delete eu another --timeout=2m")).await;
+        members_have_restarted(story, &before).await;
+        shell(story, "kubectl delete eu another --timeout=2m").await;
         is_refused_soon(story, "main", &issued).await;
         assert!(is_answered(story, "main", &unknown).await);
     })
@@ -290,7 +308,9 @@ async fn a_revoked_password_does_not_return_from_a_secret_that_another_tool_has_
         let before = user(story, story, "app", false).await;
         assert_eq!(before["password"], stolen["password"]);
 
+        let pods = member_uids(story).await;
         shell(story, "kubectl annotate eu app quorate.dev/revoke=1").await;
+        members_have_restarted(story, &pods).await;
         eventually("the certificate is new", async || {
             (secret(story, "app-etcd").await?["tls.crt"] != before["tls.crt"]).then_some(())
         })

@@ -1,11 +1,12 @@
 //! What users may do on each minor version, and what a namespace cannot get.
 
 use etcd_client::{Client, GetOptions, Permission, Txn, TxnOp, WatchOptions};
+use quorate_etcd::users::REVOCATION;
 use serde_json::json;
 
 use super::{
-    apply, auth_is_on, client, get_with_empty_range_end, is_answered, is_permitted, is_refused_soon, root,
-    secret, until,
+    apply, auth_is_on, client, get_with_empty_range_end, is_answered, is_permitted, is_refused_soon,
+    member_uids, members_have_restarted, root, secret, until,
 };
 use crate::handover::old::shell;
 use crate::support::{Story, eventually, in_namespace, story};
@@ -137,11 +138,17 @@ async fn matrix(home: &Story, app: &Story, minor: &str) {
     is_refused_soon(home, "main", &fields).await;
     apply(app, home, "root", spec(false)).await;
     until(app, "root", "Healthy").await;
+    let before = member_uids(home).await;
     home.patch(json!({"access": null})).await;
     until(app, "root", "ConsentMissing").await;
+    members_have_restarted(home, &before).await;
+    let (mut etcd, mut admin) = (as_user(home, app, "root").await, root(home, "main").await.unwrap());
     assert_eq!(permitted(&mut etcd, "/shop/a").await, "");
     assert_eq!(admin.user_list().await.unwrap().users(), [taken.as_str(), "main-client", "root"]);
-    assert_eq!(admin.role_list().await.unwrap().roles(), ["main-client"]);
+    let roles = admin.role_list().await.unwrap();
+    let (revocations, others): (Vec<_>, Vec<_>) =
+        roles.roles().iter().partition(|role| role.starts_with(REVOCATION));
+    assert!(others == ["main-client"] && !revocations.is_empty(), "{roles:?}");
 }
 
 async fn on(minor: &str) {

@@ -5,6 +5,7 @@ mod clients;
 mod many;
 mod matrix;
 mod pod;
+mod revocations;
 mod tenants;
 
 use std::collections::BTreeMap;
@@ -12,9 +13,10 @@ use std::collections::BTreeMap;
 use etcd_client::Client;
 use etcd_client::proto::PbRangeResponse;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::api::{Patch, PatchParams};
+use kube::api::{ListParams, Patch, PatchParams};
 use prost::Message as _;
 use quorate::api::EtcdUser;
+use quorate::api::condition::{READY, REVOCATION_PENDING, is_true};
 use quorate_client::connect::{Dialer, connect};
 use quorate_etcd::address::{Address, ClientIdentity, Login};
 use serde_json::{Value, json};
@@ -111,6 +113,28 @@ async fn is_answered(home: &Story, cluster: &str, fields: &Fields) -> bool {
 async fn is_refused_soon(home: &Story, cluster: &str, fields: &Fields) {
     eventually("the certificate is refused", async || {
         (!is_answered(home, cluster, fields).await).then_some(())
+    })
+    .await;
+}
+
+/// The UIDs of the Pods of the members of `main`.
+async fn member_uids(home: &Story) -> Vec<String> {
+    let members = ListParams::default().labels("quorate.dev/cluster=main,quorate.dev/in-budget");
+    let pods = home.api::<Pod>().list(&members).await.unwrap();
+    pods.into_iter().filter_map(|pod| pod.metadata.uid).collect()
+}
+
+/// Waits until none of these Pods is left, and the cluster serves without a pending revocation.
+async fn members_have_restarted(home: &Story, before: &[String]) {
+    eventually("all members have restarted", async || {
+        let now = member_uids(home).await;
+        let status = home.status().await;
+        let is_done = now.len() == before.len()
+            && now.iter().all(|uid| !before.contains(uid))
+            && status.roll_out.is_none()
+            && is_true(&status.conditions, READY)
+            && !is_true(&status.conditions, REVOCATION_PENDING);
+        is_done.then_some(())
     })
     .await;
 }

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use serde_json::json;
 
-use super::{apply, client, is_permitted, secret, until};
+use super::{apply, client, is_permitted, member_uids, members_have_restarted, secret, until};
 use crate::handover::old::shell;
 use crate::support::{Story, eventually, in_namespace, measured, story};
 
@@ -43,8 +43,11 @@ async fn only_the_tenant_over_its_budget_loses_writes_and_can_clean_up() {
             shell(app, command.trim_end_matches('.')).await;
             eventually("it may delete", async || greedy.delete(format!("{prefix}0"), None).await.ok()).await;
             until(app, "app", "Healthy").await;
+            let before = member_uids(home).await;
             shell(app, &format!("kubectl annotate eu app quorate.dev/clean-up-; kubectl label namespace {} etcd-", app.namespace)).await;
             until(app, "app", "ConsentMissing").await;
+            members_have_restarted(home, &before).await;
+            let mut greedy = client(home, "main", &secret(app, "app-etcd").await.unwrap()).await.unwrap();
             assert!(!is_permitted(greedy.get(prefix.as_str(), None).await));
         })
         .await;

@@ -1,4 +1,4 @@
-//! A planted bug for each of U-1 to U-8. The real operator passes the same events.
+//! A planted bug for each of U-1 to U-11. The real operator passes the same events.
 
 use quorate_plan::actions::{Ensure, Plan};
 use quorate_plan::desired::Desired;
@@ -8,10 +8,13 @@ use quorate_plan::names;
 use quorate_plan::observed::Observed;
 use quorate_plan::rules::{Planner, plan};
 use quorate_plan::tls::revocation::CRL_FILE;
+use quorate_plan::users::withdrawals::WITHDRAWALS;
 use serde_json::json;
 
-use super::events::Event::{self, Apply, Delete, Fence, ForeignUser, Handover, Settle, Sync};
-use super::events::{new_cluster, run, run_without_violation, serving_cluster};
+use super::events::Event::{
+    self, Apply, Consent, Delete, Fence, ForeignUser, Handover, Revoke, Settle, Sync, Wait,
+};
+use super::events::{new_cluster, recovered_cluster, run, run_without_violation, serving_cluster};
 use super::state::ClientBug;
 use crate::operator::Fault::Hold;
 use crate::operator::Moment::Named;
@@ -28,6 +31,8 @@ enum Planted {
     Client(ClientBug),
     /// In the planner of a new cluster.
     Planner(Planner),
+    /// In the planner of a cluster without auth that starts from a backup.
+    Recovery(Planner),
 }
 
 const NEW_USER: Event = Apply { name: "shop", prefix: "/a/", password: false };
@@ -87,6 +92,51 @@ pub(crate) const USER_BUGS: &[UserBug] = &[
         planted: Planted::Planner(does_not_wait_for_users),
         events: &[NEW_USER, Settle],
     },
+    UserBug {
+        rule: "U-9 open watches",
+        what: "takes keys from a user, and neither restarts a member nor says so",
+        planted: Planted::Client(ClientBug::SkipsWithdrawals),
+        events: &[NEW_USER, Settle, Apply { name: "shop", prefix: "/a/x/", password: false }, Settle],
+    },
+    UserBug {
+        rule: "U-9 open watches",
+        what: "waits for a day after a consent was withdrawn",
+        planted: Planted::Client(ClientBug::TakesConsentForEdit),
+        events: &[NEW_USER, Settle, Consent(&["/b/"]), Wait(11)],
+    },
+    UserBug {
+        rule: "U-10 few restarts",
+        what: "restarts the members for each withdrawn consent at once",
+        planted: Planted::Client(ClientBug::ForgetsLastRollOut),
+        events: &[NEW_USER, Settle, Revoke("shop"), Settle, Consent(&["/b/"]), Settle],
+    },
+    UserBug {
+        rule: "U-10 few restarts",
+        what: "lets a tenant restart the members every ten minutes",
+        planted: Planted::Client(ClientBug::ForgetsLastRequest),
+        events: &[
+            NEW_USER,
+            Settle,
+            Revoke("shop"),
+            Wait(11),
+            Revoke("shop"),
+            Wait(11),
+            Revoke("shop"),
+            Settle,
+        ],
+    },
+    UserBug {
+        rule: "U-11 recovery",
+        what: "lets clients in before the revocations of a backup are read",
+        planted: Planted::Recovery(does_not_wait_for_users),
+        events: &[Event::Reconcile, Settle],
+    },
+    UserBug {
+        rule: "U-11 recovery",
+        what: "lets clients reach a member that is older than the recovered list",
+        planted: Planted::Recovery(ignores_withdrawals),
+        events: &[Settle],
+    },
 ];
 
 fn assumes_revocation_list(desired: &Desired, observed: &Observed) -> Plan {
@@ -104,12 +154,22 @@ fn does_not_wait_for_users(desired: &Desired, observed: &Observed) -> Plan {
     plan(desired, &observed)
 }
 
+fn ignores_withdrawals(desired: &Desired, observed: &Observed) -> Plan {
+    let mut observed = observed.clone();
+    let config_map = (ObjectKind::ConfigMap, names::revocations_config_map(&desired.name));
+    if let Some(stored) = observed.objects.children.get_mut(&config_map) {
+        stored["data"][WITHDRAWALS].take();
+    }
+    plan(desired, &observed)
+}
+
 #[test]
 fn every_planted_bug_of_users_is_found() {
     for bug in USER_BUGS {
         let (mut world, planner, client_bug) = match bug.planted {
             Planted::Client(client_bug) => (serving_cluster(), checked_plan as Planner, Some(client_bug)),
             Planted::Planner(planner) => (new_cluster(), planner, None),
+            Planted::Recovery(planner) => (recovered_cluster(false), planner, None),
         };
         run_without_violation(world.clone(), bug.events);
         world.users.bug = client_bug;

@@ -1,18 +1,23 @@
-//! The invariants U-1 to U-8 (`src/plan/users/mod.rs`), and the state that users must reach in the end.
+//! The invariants U-1 to U-11 (`src/plan/users/mod.rs`), and the state that users must reach in the end.
 
 use std::collections::BTreeSet;
 
 use k8s_openapi::ByteString;
 use quorate_etcd::flags::REVOCATION_LIST;
-use quorate_etcd::users::{AuthChange, Credential, Grant, MARKER, PermissionKind, Range};
+use quorate_etcd::users::{AuthChange, Credential, Grant, MARKER, PermissionKind, REVOCATION, Range};
 use quorate_plan::names;
 use quorate_plan::tls::revocation::{CRL_FILE, ISSUED};
+use quorate_plan::users::withdrawals::WITHDRAWALS;
 use serde_json::Value;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
-use super::state::{MIRRORED, User};
-use crate::apiserver::{Request, has_voter_label, name_of, text};
+use super::state::{Exposure, MIRRORED, User};
+use crate::apiserver::{Request, has_voter_label, name_of, text, uid_of};
+use crate::etcd::Millis;
 use crate::{CLUSTER, NAMESPACE, World};
+
+pub(super) const MINUTE: Millis = 60_000;
+const DAY: Millis = 24 * 60 * MINUTE;
 
 fn with_certificate<T>(pem: &str, read: impl FnOnce(&X509Certificate) -> T) -> T {
     let (_, block) = x509_parser::pem::parse_x509_pem(pem.as_bytes()).unwrap();
@@ -33,7 +38,11 @@ fn revocations(world: &World) -> &Value {
 fn ledger_entry(world: &World, pem: &str) -> Value {
     let ledger: Value =
         serde_json::from_str(revocations(world)["data"][ISSUED].as_str().unwrap_or("{}")).unwrap();
-    ledger[with_certificate(pem, |certificate| certificate.raw_serial_as_string().replace(':', ""))].clone()
+    ledger[serial_number(pem)].clone()
+}
+
+fn serial_number(pem: &str) -> String {
+    with_certificate(pem, |certificate| certificate.raw_serial_as_string().replace(':', ""))
 }
 
 fn is_in_revocation_list(world: &World, pem: &str) -> bool {
@@ -77,6 +86,7 @@ pub(crate) fn before_auth_change(world: &mut World, change: &AuthChange) {
     | AuthChange::Revoke(name, _)) = change;
     let etcd = &world.users.etcd;
     match name.strip_prefix(MARKER) {
+        None if name.starts_with(REVOCATION) => {}
         Some(marked) if etcd.users.contains_key(marked) || etcd.roles.contains_key(marked) => {
             world.violate("U-2 marker", &format!("adds or deletes the marker of {marked}, which exists"));
         }
@@ -88,10 +98,91 @@ pub(crate) fn before_auth_change(world: &mut World, change: &AuthChange) {
 
     if matches!(change, AuthChange::AddUser(..)) {
         world.users.ever_marked.insert(name.clone());
-        if world.users.revoked.iter().any(|pem| common_name(pem).as_ref() == Some(name)) {
+        let mut revoked = world.users.revoked.iter().chain(&world.users.revoked_in_backup);
+        if revoked.any(|pem| common_name(pem).as_ref() == Some(name)) {
             world
                 .violate("U-6 revocation", &format!("adds {name}, the common name of a revoked certificate"));
         }
+    }
+    let lost = ranges_lost_by(world, change);
+    if !lost.is_empty() {
+        let has_lost_consent = lost.iter().any(|range| !has_consent(&world.users.spec_at_start, range));
+        expose_running_pods(world, if has_lost_consent { 10 * MINUTE } else { DAY });
+    }
+}
+
+/// The permissions with which a client may have opened a watch that it could not open after this change.
+fn ranges_lost_by(world: &World, change: &AuthChange) -> Vec<Range> {
+    let etcd = &world.users.etcd;
+    let ranges_of = |name: &String| -> Vec<Range> {
+        let has_role = etcd.users.get(name).is_some_and(|user| user.roles.contains(name));
+        let grants = etcd.roles.get(name).filter(|_| has_role).into_iter().flatten();
+        grants.map(|grant| grant.range.clone()).collect()
+    };
+    if !etcd.is_enabled || !world.users.has_had_clients {
+        Vec::new()
+    } else if let AuthChange::DeleteUser(name) = change {
+        ranges_of(name)
+    } else if let AuthChange::Revoke(name, range) = change {
+        let (revoked, kept): (Vec<_>, Vec<_>) = ranges_of(name).into_iter().partition(|own| own == range);
+        revoked.into_iter().filter(|range| !range.without(&kept).is_empty()).collect()
+    } else {
+        Vec::new()
+    }
+}
+
+fn expose_running_pods(world: &mut World, limit: Millis) {
+    for uid in world.etcd.running() {
+        let new = Exposure { limit, since: None };
+        let exposure = world.users.exposed.entry(uid.to_owned()).or_insert(new);
+        if limit < exposure.limit {
+            *exposure = new;
+        }
+    }
+}
+
+/// Whether the operator has recorded a roll-out for withdrawn access.
+pub(crate) fn rolls_out_withdrawal(world: &World) -> bool {
+    let record = revocations(world)["data"][WITHDRAWALS].as_str();
+    record.is_some_and(|record| !serde_json::from_str::<Value>(record).unwrap()["rollOut"].is_null())
+}
+
+/// The message of the condition RevocationPending.
+pub(super) fn pending_revocation(world: &World) -> Option<String> {
+    let conditions = world.cluster()?["status"]["conditions"].as_array()?;
+    text(conditions.iter().find(|one| one["type"] == "RevocationPending")?, "/message")
+}
+
+/// U-9, when the operator writes nothing more.
+fn check_exposed_pods(world: &mut World) {
+    let now = world.now;
+    world.users.exposed.retain(|uid, _| world.etcd.running().any(|running| running == uid));
+    let mut is_overdue = false;
+    for exposure in world.users.exposed.values_mut() {
+        is_overdue |= now - *exposure.since.get_or_insert(now) > exposure.limit;
+    }
+    if is_overdue {
+        world.violate("U-9 open watches", "a member still serves the watches of a withdrawn user");
+    } else if !world.users.exposed.is_empty() && pending_revocation(world).is_none() {
+        world.violate("U-9 open watches", "the status does not say that withdrawn access goes on");
+    }
+}
+
+/// U-10, when the operator stops a member's Pod.
+fn check_restart(world: &mut World, pod: &Value) {
+    let (name, now) = (name_of(pod), world.now);
+    let users = &mut world.users;
+    if names::serial(CLUSTER, name).is_none() || !users.restarted.insert(uid_of(pod).to_owned()) {
+        return;
+    }
+    let last = users.last_restart.insert(name.to_owned(), now);
+    let of_the_day = users.restarts_for_tenants.entry(name.to_owned()).or_default();
+    of_the_day.retain(|time| now - time < DAY - MINUTE);
+    of_the_day.push(now);
+    if of_the_day.len() > 2 {
+        world.violate("U-10 few restarts", &format!("lets tenants restart {name} three times in a day"));
+    } else if last.is_some_and(|last| now - last < 10 * MINUTE) {
+        world.violate("U-10 few restarts", &format!("restarts {name} twice in ten minutes"));
     }
 }
 
@@ -104,7 +195,8 @@ pub(crate) fn after_write(world: &mut World, request: &Request) {
     match request.kind {
         "Secret" if !object["metadata"]["labels"][names::USER].is_null() => check_secret(world, &object),
         "ConfigMap" => check_ledger(world),
-        "Pod" => check_pod(world, &object),
+        "Pod" if request.evicts || request.method == "DELETE" => check_restart(world, &object),
+        "Pod" => check_pod(world, &object, request.method == "POST"),
         _ => {}
     }
 }
@@ -130,14 +222,27 @@ fn check_ledger(world: &mut World) {
         world.violate("U-6 revocation", "makes a revoked certificate valid again");
     }
     world.users.revoked = revoked;
+    let listed = world.users.revoked.iter().filter(|pem| is_in_revocation_list(world, pem)).count();
+    if listed > std::mem::replace(&mut world.users.listed, listed) {
+        expose_running_pods(world, DAY);
+    }
 }
 
-fn check_pod(world: &mut World, pod: &Value) {
+fn check_pod(world: &mut World, pod: &Value, is_new: bool) {
     let names_list = pod["spec"]["containers"][0]["command"].to_string().contains(REVOCATION_LIST);
     if names_list && revocations(world)["binaryData"][CRL_FILE].is_null() {
         world.violate("U-7 revocation list", &format!("{} names a list that does not exist", name_of(pod)));
     }
-    if has_voter_label(pod) && !std::mem::replace(&mut world.users.has_had_clients, true) {
+    if is_new && world.users.revoked_in_backup.iter().all(|pem| is_in_revocation_list(world, pem)) {
+        world.users.created_with_list.insert(uid_of(pod).to_owned());
+    }
+    if has_voter_label(pod) && !world.users.created_with_list.contains(uid_of(pod)) {
+        let problem =
+            format!("puts {} into the Service, which may accept a revoked certificate", name_of(pod));
+        world.violate("U-11 recovery", &problem);
+    }
+    let wants_auth = world.cluster().unwrap()["spec"]["auth"]["enabled"] == true;
+    if has_voter_label(pod) && !std::mem::replace(&mut world.users.has_had_clients, true) && wants_auth {
         let problem =
             if world.users.etcd.is_enabled { find_wrong_user(world) } else { Some("auth is off".to_owned()) };
         if let Some(problem) = problem {
@@ -233,6 +338,14 @@ pub(crate) fn at_rest(world: &mut World) {
     if world.users.etcd.users.values().any(has_revoked_password) {
         world.violate("U-6 revocation", "a password has outlived its revocation");
     }
+    let has_role = |pem: &String| {
+        let prefix = format!("{REVOCATION}{}/", serial_number(pem));
+        world.users.etcd.roles.keys().any(|role| role.starts_with(&prefix))
+    };
+    if !world.users.revoked.iter().all(has_role) {
+        world.violate("U-11 recovery", "a backup would lack a revocation");
+    }
+    check_exposed_pods(world);
     let undeleted = world.api.all("EtcdUser").find(|user| !user["metadata"]["deletionTimestamp"].is_null());
     let problem = undeleted
         .map(|user| format!("the deletion of {} does not end", name_of(user)))

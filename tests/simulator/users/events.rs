@@ -12,7 +12,7 @@ use super::checks;
 use crate::apiserver::{name_of, uid_of};
 use crate::operator::{Fault, Operator, Shared, lock};
 use crate::story::{key, spec};
-use crate::{CLUSTER, NAMESPACE, World, invariants, kubelet};
+use crate::{CLUSTER, NAMESPACE, World, invariants, kubelet, status};
 
 /// After so many syncs and reconciles without a fault, the operator must write nothing more.
 const MAX_ROUNDS_TO_SETTLE: usize = 60;
@@ -47,6 +47,8 @@ pub(super) enum Event {
     KillOperator,
     /// The operator works without faults until it writes nothing more.
     Settle,
+    /// The operator settles, so many minutes pass, and it settles again.
+    Wait(u64),
 }
 
 /// A new EtcdCluster with auth. Its data have a user whose EtcdUser no longer exists, as those of a backup may.
@@ -69,6 +71,21 @@ pub(super) fn serving_cluster() -> World {
     static SERVING: LazyLock<World> =
         LazyLock::new(|| run_without_violation(new_cluster(), &[Event::Settle, Event::Backup]).world);
     SERVING.clone()
+}
+
+/// A new EtcdCluster that starts from a backup in which the user `shop` is revoked. Nothing else is left of the former cluster.
+pub(super) fn recovered_cluster(has_auth: bool) -> World {
+    let shop = Event::Apply { name: "shop", prefix: "/a/", password: false };
+    let events = [shop, Event::Settle, Event::Revoke("shop"), Event::Settle];
+    let lost = run_without_violation(serving_cluster(), &events).world.users;
+    let mut world = new_cluster();
+    world.users.etcd = lost.etcd;
+    world.users.etcd.is_enabled = has_auth;
+    world.users.ever_marked = lost.ever_marked;
+    world.users.revoked_in_backup = lost.revoked;
+    spec(&mut world, "auth", json!({"enabled": has_auth}));
+    spec(&mut world, "startFrom", json!({"store": {"claimName": "backups"}}));
+    world
 }
 
 pub(super) struct Outcome {
@@ -95,8 +112,10 @@ pub(super) fn run(mut world: World, events: &[Event], planner: Planner) -> Outco
         for &event in events {
             lock(&world).note(&format!("> {event:?}"));
             // Another writer of users cannot be excluded between the operator's read and its write.
-            let must_resume =
-                matches!(event, Event::Sync(_) | Event::Settle | Event::ForeignUser(_) | Event::Restore);
+            let must_resume = matches!(
+                event,
+                Event::Sync(_) | Event::Settle | Event::Wait(_) | Event::ForeignUser(_) | Event::Restore
+            );
             if must_resume && operator.is_held() {
                 operator.goes_on().await;
                 checks::after_complete_sync(&mut lock(&world));
@@ -104,6 +123,11 @@ pub(super) fn run(mut world: World, events: &[Event], planner: Planner) -> Outco
             if let Event::Sync(fault) = event {
                 has_met_fault = sync(&world, &mut operator, fault).await;
             } else if event == Event::Settle {
+                settle(&world, &mut operator).await;
+            } else if let Event::Wait(minutes) = event {
+                settle(&world, &mut operator).await;
+                lock(&world).now += minutes * checks::MINUTE;
+                kubelet::wait(&mut lock(&world), 500);
                 settle(&world, &mut operator).await;
             } else if event == Event::Reconcile {
                 for _ in 0..10 {
@@ -155,7 +179,10 @@ async fn settle(world: &Shared, operator: &mut Operator) {
         writes += operator.writes();
         let world = &mut *lock(world);
         kubelet::wait(world, 1000);
-        quiet_rounds = if writes == 0 && world.users.has_had_clients { quiet_rounds + 1 } else { 0 };
+        let is_serving =
+            status::is_ready(&world.cluster().unwrap()["status"]) && !checks::rolls_out_withdrawal(world);
+        let are_all_ready = world.api.all("Pod").all(kubelet::is_ready);
+        quiet_rounds = if writes == 0 && is_serving && are_all_ready { quiet_rounds + 1 } else { 0 };
         if world.violation.is_some() {
             return;
         }
@@ -201,6 +228,7 @@ fn edit(world: &mut World, event: Event) {
             }
         }
         Event::Consent(prefixes) => {
+            world.users.restarts_for_tenants.clear();
             spec(world, "access", json!({"namespaces": [{"name": NAMESPACE, "prefixes": prefixes}]}));
         }
         Event::ForeignUser(name) => {
@@ -231,8 +259,9 @@ fn edit(world: &mut World, event: Event) {
             let revision = world.users.etcd.revision + 1;
             world.users.etcd = world.users.backup.clone();
             world.users.etcd.revision = revision;
+            world.users.restarts_for_tenants.clear();
         }
-        Event::Sync(_) | Event::Reconcile | Event::KillOperator | Event::Settle => {
+        Event::Sync(_) | Event::Reconcile | Event::KillOperator | Event::Settle | Event::Wait(_) => {
             panic!("{event:?} is no edit")
         }
     }

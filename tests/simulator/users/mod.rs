@@ -5,3 +5,4 @@ pub(crate) mod checks;
 mod events;
 mod runs;
 pub(crate) mod state;
+mod withdrawals;

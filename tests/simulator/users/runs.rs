@@ -13,7 +13,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::events::Event::{
     self, Apply, Backup, Consent, Delete, DeleteSecret, Fence, ForeignUser, Handover, KillOperator,
-    Reconcile, Restore, Revoke, Settle, Sync,
+    Reconcile, Restore, Revoke, Settle, Sync, Wait,
 };
 use super::events::{new_cluster, run, run_without_violation, serving_cluster};
 use crate::operator::Fault;
@@ -142,10 +142,10 @@ fn random_events(seed: u64) -> Vec<Event> {
                 Sync(Some(Fault::Fail(random.random_range(1..25), *[409, 500].choose(random).unwrap())))
             }
             21..23 => Sync(Some(Fault::Hold(Counted(random.random_range(1..25))))),
-            _ => Settle,
+            _ => *[Settle, Wait(11), Wait(25 * 60)].choose(random).unwrap(),
         });
     }
-    events.push(Settle);
+    events.push(Wait(25 * 60));
     events
 }
 

@@ -6,9 +6,11 @@ use quorate_etcd::users::{AuthChange, AuthStore, Credential, Grant, MARKER, Perm
 use quorate_mirror::config::claims_key;
 use quorate_mirror::keyspace::OWN_KEYS;
 use quorate_mirror::switchover::fence::{FenceRecord, RevokedPermission};
+use quorate_plan::users::withdrawals::WITHDRAWALS;
 use serde_json::{Value, json};
 
 use crate::apiserver::Request;
+use crate::etcd::Millis;
 
 /// The keys that the mirror fences.
 pub(crate) const MIRRORED: &str = "/a/";
@@ -31,7 +33,29 @@ pub(crate) struct UserState {
     pub(crate) passwords_to_replace: BTreeSet<String>,
     /// Whether a member has been in the client Service.
     pub(crate) has_had_clients: bool,
+    /// The Pods that have run when access was withdrawn, by UID.
+    pub(crate) exposed: BTreeMap<String, Exposure>,
+    /// How many certificates the revocation list has.
+    pub(crate) listed: usize,
+    /// The UIDs of the members' Pods that the operator has stopped.
+    pub(crate) restarted: BTreeSet<String>,
+    /// When each member was last restarted.
+    pub(crate) last_restart: BTreeMap<String, Millis>,
+    /// When each member was restarted since the owner's last change.
+    pub(crate) restarts_for_tenants: BTreeMap<String, Vec<Millis>>,
+    /// The certificates that were revoked in the backup from which the cluster has started.
+    pub(crate) revoked_in_backup: BTreeSet<String>,
+    /// The UIDs of the Pods that were created when the list had all of those.
+    pub(crate) created_with_list: BTreeSet<String>,
     pub(crate) bug: Option<ClientBug>,
+}
+
+/// How long a Pod may go on serving the watches of withdrawn users.
+#[derive(Clone, Copy)]
+pub(crate) struct Exposure {
+    pub(crate) limit: Millis,
+    /// When the operator was first at rest after the withdrawal that sets the limit.
+    pub(crate) since: Option<Millis>,
 }
 
 /// A planted bug. It is put into the operator's requests and their answers, so that the operator needs no code for it.
@@ -44,12 +68,27 @@ pub(crate) enum ClientBug {
     IgnoresHandover,
     SkipsLedger,
     IgnoresRevokedNames,
+    SkipsWithdrawals,
+    TakesConsentForEdit,
+    ForgetsLastRollOut,
+    ForgetsLastRequest,
 }
 
 pub(crate) fn plant_bug_in_request(state: &UserState, request: &mut Request) {
     if state.bug == Some(ClientBug::SkipsLedger) && request.kind == "ConfigMap" && request.is_write() {
         request.is_dry_run = true;
     }
+    let Some(record) = request.body.get_mut("data").and_then(|data| data.get_mut(WITHDRAWALS)) else {
+        return;
+    };
+    let replaced = |from, to| json!(record.as_str().map(|text| text.replace(from, to)));
+    *record = match state.bug {
+        Some(ClientBug::SkipsWithdrawals) => Value::Null,
+        Some(ClientBug::TakesConsentForEdit) => replaced("consent", "edit"),
+        Some(ClientBug::ForgetsLastRollOut) => replaced("lastRollOutEnded", "unread"),
+        Some(ClientBug::ForgetsLastRequest) => replaced("lastRequestServed", "unread"),
+        _ => return,
+    };
 }
 
 pub(crate) fn plant_bug_in_answer(state: &UserState, request: &Request, answer: String) -> String {
