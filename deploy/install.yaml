@@ -3590,7 +3590,8 @@ spec:
                   awaitsAuth:
                     description: >-
                       Whether the members stay out of the Service until auth is on, and the EtcdUsers
-                      are as their specs say.
+                      are as their specs say; after a restore also until they refuse the certificates
+                      that are revoked in the backup.
                     type: boolean
                   beside:
                     description: >-
@@ -3626,7 +3627,7 @@ spec:
                 nullable: true
                 type: string
               conditions:
-                description: "Conditions of the cluster. Present unless the spec is invalid: Ready (it serves with quorum; absent while the cluster is hibernated), AllMembersHealthy, UpToDate (all members run the observed spec), QuorumSafe (one more member may fail) and, with TLS, CertificatesValid. Present only while true: Reconciling (work is in progress), Stalled (you have to act), Paused, Handover (its stage) and ForeignVolumes (volumes of an earlier EtcdCluster of this name exist)."
+                description: "Conditions of the cluster. Present unless the spec is invalid: Ready (it serves with quorum; absent while the cluster is hibernated), AllMembersHealthy, UpToDate (all members run the observed spec), QuorumSafe (one more member may fail) and, with TLS, CertificatesValid. Present only while true: Reconciling (work is in progress), Stalled (you have to act), Paused, Handover (its stage), RevocationPending (watches of withdrawn users may be open; the message says until when) and ForeignVolumes (volumes of an earlier EtcdCluster of this name exist)."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -4159,10 +4160,26 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              revocations:
+                description: The revoked certificates. Absent while there are none.
+                nullable: true
+                properties:
+                  backupAfter:
+                    description: >-
+                      Each EtcdBackupSchedule of the cluster makes a backup after this time, so that
+                      a recovery keeps the revocations.
+                    nullable: true
+                    type: string
+                  list:
+                    description: Hash of the revocation list.
+                    type: string
+                required:
+                - list
+                type: object
               rollOut:
                 description: >-
-                  The roll-out of an edited spec, or of a requested restart. Absent while no
-                  member waits for its restart.
+                  The roll-out of an edited spec, of a requested restart, or for withdrawn
+                  access. Absent while no member waits for its restart.
                 nullable: true
                 properties:
                   backup:
