@@ -179,3 +179,13 @@ fn a_recovered_cluster_serves_only_with_the_revocations_of_its_backup_wherever_a
         }
     }
 }
+
+#[test]
+fn a_recovered_cluster_restarts_its_first_member_before_the_others_join() {
+    let mut world = recovered_cluster(true);
+    spec(&mut world, "replicas", json!(3));
+    let waiting = after(&world, &[Event::Reconcile, Event::Reconcile]);
+    assert_eq!(waiting.api.all("Pod").count(), 1);
+    let world = after(&waiting, &[Wait(1)]);
+    assert_eq!((restarts(&world), &world.cluster().unwrap()["status"]["ready"]), (1, &json!("3/3")));
+}
