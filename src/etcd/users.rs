@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 /// The role with this prefix marks the user and the role that follow it as Quorate's.
 pub const MARKER: &str = "quorate.dev/owns/";
 
+/// An empty role with this prefix records a revoked certificate. Unlike a key, it changes no revision and is not mirrored.
+pub const REVOCATION: &str = "quorate.dev/revoked/";
+
 /// Begins the name of a mirror's key that exists while its fence has auth on. The name of the applications' user follows.
 pub const FENCE_AUTH: &str = "auth/";
 

@@ -162,8 +162,8 @@ pub enum Ensure {
     },
     /// Deletes an object that is no longer needed: the EndpointSlice or Service of an alias, or the Secret of a former member.
     Delete { kind: ObjectKind, name: String, uid: String },
-    /// Writes the revocation list of this ledger, and creates its ConfigMap if that is missing.
-    Revocations(crate::tls::revocation::Ledger),
+    /// Writes this ledger and its revocation list, and creates their ConfigMap if that is missing.
+    Revocations(Box<crate::tls::revocation::Ledger>),
     /// Turns etcd's auth on or off.
     Auth(bool),
     /// Server-side apply to an object of this cluster.
