@@ -14,7 +14,7 @@ use crate::support::{Story, eventually, story};
 
 fn with_tenants(story: &Story) -> Value {
     let consent = json!({"name": story.namespace, "prefixes": ["/shop/", "/bank/"]});
-    json!({"auth": {"enabled": true}, "access": {"namespaces": [consent]}})
+    json!({"access": {"namespaces": [consent]}})
 }
 
 /// A user for the keys below its name.

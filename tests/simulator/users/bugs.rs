@@ -1,4 +1,4 @@
-//! A planted bug for each of U-1 to U-11. The real operator passes the same events.
+//! A planted bug for each of U-1 to U-12. The real operator passes the same events.
 
 use quorate_plan::actions::{Ensure, Plan};
 use quorate_plan::desired::Desired;

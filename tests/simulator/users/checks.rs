@@ -1,4 +1,4 @@
-//! The invariants U-1 to U-11 (`src/plan/users/mod.rs`), and the state that users must reach in the end.
+//! The invariants U-1 to U-12 (`src/plan/users/mod.rs`), and the state that users must reach in the end.
 
 use std::collections::BTreeSet;
 
