@@ -84,15 +84,17 @@ pub struct RestoreFrom {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9][-a-z0-9]*-[0-9]+$"))]
     pub survivor: Option<String>,
-    /// File name of the backup, as kubectl quorate backups shows it. Default: that of backupRef, or else the newest one.
+    /// File name of the backup, as kubectl quorate backups shows it. Without revision and time, the changes after it are left out.
+    /// Default: that of backupRef, or else the newest one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = "^[^/]+$"))]
     pub file: Option<String>,
-    /// Revision of etcd whose state is restored, which needs continuous backups. Default: the state in the snapshot.
+    /// Revision of etcd whose state is restored, which needs continuous backups. Default: see time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub revision: Option<i64>,
-    /// Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: the state in the snapshot.
+    /// Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: latest,
+    /// unless revision, file or backupRef names a state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     #[x_kube(validation = has_day_and_zone())]
@@ -112,6 +114,17 @@ pub struct RestoreFrom {
     /// Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub member_file: bool,
+}
+
+impl RestoreFrom {
+    /// Whether it asks for the last state that is stored, by the time `latest` or by naming no state.
+    pub fn is_last_state(&self) -> bool {
+        let names_state = self.revision.is_some()
+            || self.file.is_some()
+            || self.backup_ref.is_some()
+            || self.survivor.is_some();
+        self.time.as_ref().map_or(!names_state, |time| time == "latest")
+    }
 }
 
 /// An EtcdBackup or EtcdBackupSchedule in the same namespace.
@@ -183,7 +196,7 @@ pub struct CheckedBackup {
     /// Its file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
-    /// Its revision, if a revision or a time was asked for.
+    /// Its revision. It may be absent for the state of the file itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
     /// Revision, number of keys and size.

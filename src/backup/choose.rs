@@ -4,7 +4,7 @@
 //! - The answer is a snapshot's file and a revision. Asked for these two again, the store returns the same state, or none.
 //! - A time is answered only if it is known that all changes until then are kept.
 //! - Where several clusters or timelines could be meant, none is chosen.
-//! - A snapshot from a tie between members is used only by its name.
+//! - A snapshot from a tie between members, or an unverified one from under the alarm CORRUPT, is used only by its name.
 
 use std::collections::BTreeSet;
 
@@ -31,9 +31,23 @@ pub enum Target {
     Backup,
     /// The last state that is stored.
     Latest,
+    /// What a restore takes if the user names no state: the last one that is stored. Unlike [`Self::Latest`], it is not chosen beside
+    /// snapshots of other tools, which may be newer.
+    Newest,
     /// The state at a time, in milliseconds since 1970.
     Time(i64),
     Revision(i64),
+}
+
+impl Target {
+    /// Whether the state includes all changes that are stored.
+    pub fn is_last_state(self) -> bool {
+        matches!(self, Self::Latest | Self::Newest)
+    }
+
+    fn is_time_or_revision(self) -> bool {
+        matches!(self, Self::Time(_) | Self::Revision(_))
+    }
 }
 
 /// What a user has asked for, and what is known of the cluster that gets the data.
@@ -61,7 +75,7 @@ pub struct Choice {
     /// The revision to which the changes lead; `None` for the snapshot's own.
     pub revision: Option<i64>,
     pub pieces: Vec<Piece>,
-    /// A time at which etcd had this state, if one is known.
+    /// A time at which etcd had this state, as far as names and notes show. The last file may have later changes: see [`time_of_state`].
     pub time: Option<i64>,
     /// Number of later revisions that are kept.
     pub later: i64,
@@ -88,6 +102,10 @@ pub enum Refusal {
         "{0} was made while the members' data differed, so it may have the wrong ones: make a new backup, or name this file or an earlier one, with the time latest for the changes after it. In a manifest, file replaces orEmpty"
     )]
     Tie(String),
+    #[error(
+        "{0} was taken under the alarm CORRUPT and no other member has compared it, so its data may be wrong: make a new backup, or name this file or an earlier one, with the time latest for the changes after it. In a manifest, file replaces orEmpty"
+    )]
+    UnderAlarm(String),
     #[error("that point in time cannot be restored: {0}")]
     NotKept(Missing),
     /// The time is after the last one that is known, at which etcd had this revision.
@@ -100,6 +118,13 @@ pub enum Refusal {
 }
 
 impl Request {
+    /// Makes a request that names no time, revision or file ask for the newest state. `file_in_path` is a file in the store's path or URL.
+    #[must_use]
+    pub fn or_newest(self, file_in_path: Option<&str>) -> Self {
+        let names_no_state = self.target == Target::Backup && self.file.is_none() && file_in_path.is_none();
+        if names_no_state { Self { target: Target::Newest, ..self } } else { self }
+    }
+
     /// Whether the request may need the manifests of the cluster with this name.
     pub fn concerns(&self, cluster: &str) -> bool {
         let own = [&self.cluster, &self.for_cluster].into_iter().flatten().any(|name| name == cluster);
@@ -108,9 +133,7 @@ impl Request {
 
     /// Whether the request is for the newest state, and names neither a file nor a cluster ID.
     pub(crate) fn is_open(&self) -> bool {
-        self.file.is_none()
-            && self.cluster_id.is_none()
-            && matches!(self.target, Target::Backup | Target::Latest)
+        self.file.is_none() && self.cluster_id.is_none() && !self.target.is_time_or_revision()
     }
 
     /// Whether a timeline is of the namespace that gets the data; `None` if one of them is not known.
@@ -132,7 +155,7 @@ impl Request {
         };
         match self.target {
             Target::Backup => None,
-            Target::Latest => Some((named?, i64::MAX)),
+            Target::Latest | Target::Newest => Some((named?, i64::MAX)),
             Target::Revision(revision) => {
                 let bases = revisions().filter(|(at, _)| *at <= revision);
                 let (base, _) = bases.max_by_key(|(at, backup)| (backup.proven, *at))?;
@@ -157,7 +180,7 @@ pub async fn choose_state(
     now: i64,
 ) -> Result<Choice, Refusal> {
     if let Some(file) = &request.file
-        && matches!(request.target, Target::Backup | Target::Latest)
+        && !request.target.is_time_or_revision()
         && catalog.holder(file).is_none()
     {
         return Ok(Choice { file: file.clone(), ..Choice::default() });
@@ -176,7 +199,7 @@ pub async fn choose_state(
             let stretch = at_time(&stretches, request, time)?;
             (stretch, revision_at(store, stretch, time).await?, Some(time))
         }
-        Target::Backup | Target::Latest => {
+        Target::Backup | Target::Latest | Target::Newest => {
             let Some((timeline, backup)) = named_or_newest(catalog, &timelines, request, now)? else {
                 return only_foreign(catalog);
             };
@@ -189,7 +212,7 @@ pub async fn choose_state(
             // The newest backup is in no stretch if it lacks its manifest.
             let is_newest =
                 |stretch: &&Stretch| backup.manifest.is_some() || stretch.window.at >= backup.made;
-            if request.target == Target::Latest
+            if request.target.is_last_state()
                 && let Some(stretch) = latest.filter(is_newest)
             {
                 (stretch, stretch.window.last, Some(stretch.window.at))
@@ -199,14 +222,30 @@ pub async fn choose_state(
         }
     };
     let (after, base) = stretch.base_for(revision).ok_or(Refusal::NotKept(Missing::TooEarly))?;
+    let is_snapshot = revision == after && request.target.is_last_state();
     Ok(Choice {
         file: check_undisputed(base, request)?.file.clone(),
         cluster_id: Some(stretch.timeline.id.clone()),
-        revision: Some(revision),
+        // A file that is named without a revision can be restored without its manifest.
+        revision: (!is_snapshot || request.target == Target::Latest).then_some(revision),
         pieces: stretch.between(after, revision),
-        time,
+        time: if is_snapshot { time.max(Some(base.reached())) } else { time },
         later: stretch.window.last - revision,
     })
+}
+
+/// A time at which etcd had the chosen state, and so no earlier than its last write. `None` if none is known.
+pub async fn time_of_state(store: &Store, choice: &Choice) -> Result<Option<i64>, RebuildError> {
+    let (Some(time), Some(revision), Some(piece)) = (choice.time, choice.revision, choice.pieces.last())
+    else {
+        return Ok(choice.time);
+    };
+    let mut replay = Replay::new(piece.revisions.start() - 1, BTreeSet::new(), ReplayEnd::Revision(revision));
+    replay.add(&piece.name, &store.read(&piece.name).await?, |_| Ok(()))?;
+    let (seen_at, unwatched_since) = replay.seen;
+    // A follower that is catching up sees a change when etcd may have long gone on.
+    let is_known = seen_at <= time || unwatched_since == 0;
+    Ok(is_known.then_some(time.max(seen_at)))
 }
 
 /// The highest revision that the chosen cluster, or the one that gets its data, is known to have had in any timeline.
@@ -235,10 +274,18 @@ pub fn passed_over<'a>(catalog: &'a Catalog, request: &Request, choice: &Choice)
         .rfind(|other| other.cluster == chosen.cluster && other.highest() > chosen.highest())
 }
 
-/// Refuses a snapshot from a tie, unless it is named. An earlier one is not chosen instead, since that would silently lose writes.
+/// Refuses a snapshot that may have wrong data, unless it is named. An earlier one is not chosen instead, since that would silently lose writes.
 fn check_undisputed<'a>(backup: &'a Backup, request: &Request) -> Result<&'a Backup, Refusal> {
-    if backup.is_from_tie() && request.file.is_none() {
+    if request.file.is_some() {
+        return Ok(backup);
+    }
+    if backup.is_from_tie() {
         return Err(Refusal::Tie(backup.file.clone()));
+    }
+    let is_under_alarm =
+        backup.manifest.as_ref().is_some_and(|manifest| manifest.corrupt_alarm == Some(true));
+    if is_under_alarm && !backup.proven {
+        return Err(Refusal::UnderAlarm(backup.file.clone()));
     }
     Ok(backup)
 }
@@ -253,7 +300,7 @@ fn whole_snapshot<'a>(
     let later = stretch.zip(backup.revision()).map_or(0, |(stretch, own)| stretch.window.last - own);
     let file = backup.file.clone();
     let cluster_id = Some(timeline.id.clone());
-    Choice { file, cluster_id, time: Some(backup.made), later, ..Choice::default() }
+    Choice { file, cluster_id, time: Some(backup.reached()), later, ..Choice::default() }
 }
 
 /// The choice in a store without backups of Quorate: the snapshot of another tool, if there is exactly one.
@@ -301,7 +348,7 @@ pub fn timelines_of_cluster<'a>(
         && request.cluster.is_none()
         && request.cluster_id.is_none()
         && !all.is_empty()
-        && request.target == Target::Backup
+        && matches!(request.target, Target::Backup | Target::Newest)
     {
         return Err(Refusal::SeveralFiles(file.name.clone()));
     }

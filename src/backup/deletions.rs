@@ -175,6 +175,8 @@ pub struct Deletions {
     /// The newest first.
     deleted: Vec<DeletedKey>,
     known_after: i64,
+    /// etcd's revision in the snapshot.
+    revision: i64,
 }
 
 impl Deletions {
@@ -186,7 +188,13 @@ impl Deletions {
             Recorder::of(snapshot, prefix, known_after, &values)?;
         writer.into_inner().map_err(io::IntoInnerError::into_error)?;
         deleted.reverse();
-        Ok(Self { prefix: prefix.to_vec(), values, current_keys, deleted, known_after })
+        let revision = snapshot.contents.revision;
+        Ok(Self { prefix: prefix.to_vec(), values, current_keys, deleted, known_after, revision })
+    }
+
+    /// The revision up to which the deletions are known.
+    pub fn revision(&self) -> i64 {
+        self.revision
     }
 
     pub fn prefix(&self) -> &[u8] {
@@ -254,7 +262,8 @@ impl Deletions {
         keys.len()
     }
 
-    /// What undoes the deletions above the revision `after` and up to `until`.
+    /// What undoes the deletions above the revision `after` and up to `until`. The keys are judged as they were at `until`, so later
+    /// changes add none that would be written.
     pub fn undo(&self, after: i64, until: i64) -> Result<Undo, Damage> {
         let deleted = self.deleted.iter().filter(|key| (after + 1..=until).contains(&key.revision));
         let (existed, later): (Vec<_>, Vec<_>) = deleted.partition(|key| key.last_put.created <= after);
@@ -263,20 +272,41 @@ impl Deletions {
         let is_created_later =
             |key: &&&DeletedKey| key.last_put.value.is_some() && !existed.contains_key(&key.key);
         let created_later = later.iter().filter(is_created_later).count();
-        let states = existed.into_iter().map(|(key, last_put)| self.state_of(key, last_put));
+        let deleted_later: HashSet<&Vec<u8>> = self
+            .deleted
+            .iter()
+            .filter(|key| key.revision > until && key.last_put.created <= until)
+            .map(|key| &key.key)
+            .collect();
+        let states = existed
+            .into_iter()
+            .map(|(key, last_put)| self.state_of(key, last_put, until, deleted_later.contains(key)));
         Ok(Undo { states: states.collect::<Result<_, _>>()?, created_later })
     }
 
-    fn state_of(&self, key: &[u8], last_put: Put) -> Result<KeyState, Damage> {
+    /// The state of a deleted key at the revision `until`; but it is the same if it has its last value now.
+    fn state_of(
+        &self,
+        key: &[u8],
+        last_put: Put,
+        until: i64,
+        is_deleted_later: bool,
+    ) -> Result<KeyState, Damage> {
         let Some(span) = last_put.value else { return Ok(KeyState::Expired) };
         let record = [span.offset.to_le_bytes(), span.length.to_le_bytes()].concat();
-        let Some(current) = self.current_keys.get(key) else {
-            return Ok(KeyState::Deleted(Wanted { key: key.to_vec(), record, seen: 0 }));
-        };
-        if current.value.map(|current| self.read(current)).transpose()? == Some(self.read(span)?) {
+        let current = self.current_keys.get(key);
+        if let Some(value) = current.and_then(|current| current.value)
+            && self.read(value)? == self.read(span)?
+        {
             return Ok(KeyState::Same);
         }
-        Ok(KeyState::Changed(Wanted { key: key.to_vec(), record, seen: current.revision }))
+        let wanted = |seen| Wanted { key: key.to_vec(), record, seen };
+        // A key that has changed after `until` is not written, since its last change is not at that revision.
+        Ok(match current.filter(|current| current.created <= until) {
+            Some(current) => KeyState::Changed(wanted(current.revision.min(until))),
+            None if is_deleted_later => KeyState::Changed(wanted(until)),
+            None => KeyState::Deleted(wanted(0)),
+        })
     }
 
     /// The value for the `record` of a key in [`Self::undo`].

@@ -29,7 +29,7 @@ pub fn used_before<'a>(catalog: &'a Catalog, request: &Request, choice: &Choice)
     let is_fixed = match request.target {
         Target::Time(_) | Target::Revision(_) => true,
         Target::Backup => request.file.is_some(),
-        Target::Latest => false,
+        Target::Latest | Target::Newest => false,
     };
     let is_other_state = |parent: &Parent| {
         own.is_some_and(|(chosen, backup)| {

@@ -69,13 +69,15 @@ pub(crate) struct Replay {
     /// Checksums of that revision's records, if all are known. The first file of a watch repeats the revision before it, which shows
     /// whether the file continues the same history.
     last_checksums: BTreeSet<u32>,
+    /// The [`LogEntry::Time`] of that revision.
+    pub(crate) seen: (i64, i64),
     /// Whether a change after the end of the replay was seen.
     pub(crate) passed: bool,
 }
 
 impl Replay {
     pub(crate) fn new(after: i64, last_checksums: BTreeSet<u32>, moment: ReplayEnd) -> Self {
-        Self { moment, revision: after, last_checksums, passed: false }
+        Self { moment, revision: after, last_checksums, seen: (0, 0), passed: false }
     }
 
     /// Calls `each` for the new changes of the next file, up to the end of the replay.
@@ -129,6 +131,7 @@ impl Replay {
             } else if Some(revision) == self.revision.checked_add(1) {
                 sub_revision = 0;
                 self.revision = revision;
+                self.seen = seen;
                 self.last_checksums.clear();
             } else {
                 return Err(RebuildError::Skipped(name.to_owned(), self.revision));

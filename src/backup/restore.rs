@@ -2,7 +2,7 @@
 //!
 //! **Invariants:** a key that another client has changed since it was compared is not written. Nothing is deleted.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use etcd_client::{Client, Compare, CompareOp, Error, KeyValue, Txn, TxnOp};
 use quorate_client::error::{EtcdError, classify};
@@ -73,6 +73,12 @@ impl Comparison {
         Self { etcd: self.etcd.map(|pages| pages.at_most(keys)), ..self }
     }
 
+    /// Compares with the keys that etcd had at a revision, so that a later comparison has the same result.
+    #[must_use]
+    pub fn at_revision(self, revision: i64) -> Self {
+        Self { etcd: self.etcd.map(|pages| pages.at_revision(revision)), ..self }
+    }
+
     /// The states of the next keys, which may be none; `None` at the end. They lie before the next page, so they can be restored at once.
     pub async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<KeyState>>, RestoreError> {
         if self.page.is_empty()
@@ -117,66 +123,86 @@ impl Comparison {
     }
 }
 
-/// Writes the keys, whose values `value` reads from their records. Returns how many were left as they are, because they have
-/// changed since the comparison.
-pub async fn restore(
-    client: &mut Client,
-    wanted: Vec<Wanted>,
-    value: impl Fn(&[u8]) -> Result<Vec<u8>, Damage>,
-    mut progress: impl FnMut(usize),
-) -> Result<usize, RestoreError> {
-    let mut changed_meanwhile = 0;
-    let mut done = 0;
-    let mut group = Vec::new();
-    let mut bytes = 0;
-    let mut wanted = wanted.into_iter();
-    loop {
-        let next = match wanted.next() {
-            Some(Wanted { key, record, seen }) => Some((key, value(&record)?, seen)),
-            None => None,
-        };
-        let size = next.as_ref().map_or(0, |(key, value, _)| key.len() + value.len());
-        let is_full = next.is_none() || group.len() >= MAX_TXN_KEYS || bytes + size > MAX_TXN_BYTES;
-        if is_full && !group.is_empty() {
-            done += group.len();
-            changed_meanwhile += write_in_parts(client, &group).await?;
-            progress(done);
-            group = Vec::new();
-            bytes = 0;
-        }
-        let Some(next) = next else { return Ok(changed_meanwhile) };
-        bytes += size;
-        group.push(next);
-    }
+/// A key in a transaction.
+struct Guarded<'a> {
+    wanted: &'a Wanted,
+    /// `None` if the key is only compared.
+    value: Option<Vec<u8>>,
 }
 
-/// Writes a group, and halves it whenever a key in it has changed or it is too large for this etcd. Returns how many keys were left
-/// out because they have changed.
-async fn write_in_parts(client: &mut Client, group: &[(Vec<u8>, Vec<u8>, i64)]) -> Result<usize, Error> {
+/// Writes the keys, whose values `value` reads from their records. Returns those that were left as they are, because they have
+/// changed since the comparison.
+pub async fn restore<'a>(
+    client: &mut Client,
+    keys: &[&'a Wanted],
+    value: impl Fn(&[u8]) -> Result<Vec<u8>, Damage>,
+) -> Result<BTreeSet<&'a [u8]>, RestoreError> {
+    send_in_groups(client, keys, |record| value(record).map(Some)).await
+}
+
+/// The keys that [`restore`] would leave now. Nothing is written.
+pub async fn changed_since_comparison<'a>(
+    client: &mut Client,
+    keys: &[&'a Wanted],
+) -> Result<BTreeSet<&'a [u8]>, RestoreError> {
+    send_in_groups(client, keys, |_| Ok(None)).await
+}
+
+/// Sends the keys in transactions of a size that etcd accepts. Returns the keys that have changed.
+async fn send_in_groups<'a>(
+    client: &mut Client,
+    keys: &[&'a Wanted],
+    value: impl Fn(&[u8]) -> Result<Option<Vec<u8>>, Damage>,
+) -> Result<BTreeSet<&'a [u8]>, RestoreError> {
+    let mut changed = BTreeSet::new();
+    let mut group = Vec::new();
+    let mut bytes = 0;
+    for &wanted in keys {
+        let value = value(&wanted.record)?;
+        let size = wanted.key.len() + value.as_ref().map_or(0, Vec::len);
+        if !group.is_empty() && (group.len() >= MAX_TXN_KEYS || bytes + size > MAX_TXN_BYTES) {
+            changed.extend(send_in_parts(client, &group).await?);
+            group.clear();
+            bytes = 0;
+        }
+        bytes += size;
+        group.push(Guarded { wanted, value });
+    }
+    if !group.is_empty() {
+        changed.extend(send_in_parts(client, &group).await?);
+    }
+    Ok(changed)
+}
+
+/// Sends a group, and halves it whenever a key in it has changed or it is too large for this etcd. Returns the keys that have changed.
+async fn send_in_parts<'a>(client: &mut Client, group: &[Guarded<'a>]) -> Result<Vec<&'a [u8]>, Error> {
     let mut parts = vec![group];
-    let mut changed_meanwhile = 0;
+    let mut changed = Vec::new();
     while let Some(part) = parts.pop() {
-        match write_if_unchanged(client, part).await {
-            Ok(true) => {}
-            Ok(false) if part.len() == 1 => changed_meanwhile += 1,
-            Err(error) if part.len() == 1 || classify(&error) != Some(EtcdError::RequestTooLarge) => {
+        match (write_if_unchanged(client, part).await, part) {
+            (Ok(true), _) => {}
+            (Ok(false), [only]) => changed.push(only.wanted.key.as_slice()),
+            (Err(error), _) if part.len() == 1 || classify(&error) != Some(EtcdError::RequestTooLarge) => {
                 return Err(error);
             }
-            Ok(false) | Err(_) => {
+            (Ok(false) | Err(_), _) => {
                 let (first, second) = part.split_at(part.len() / 2);
                 parts.extend([second, first]);
             }
         }
     }
-    Ok(changed_meanwhile)
+    Ok(changed)
 }
 
-/// Writes these keys (key, value, last revision) if none has changed. If an answer is lost, the next try finds them changed, which
+/// Writes the keys that have a value, if none of the group has changed. If an answer is lost, the next try finds them changed, which
 /// does no harm.
-async fn write_if_unchanged(client: &mut Client, group: &[(Vec<u8>, Vec<u8>, i64)]) -> Result<bool, Error> {
-    let unchanged =
-        group.iter().map(|(key, _, seen)| Compare::mod_revision(key.clone(), CompareOp::Equal, *seen));
-    let puts = group.iter().map(|(key, value, _)| TxnOp::put(key.clone(), value.clone(), None));
+async fn write_if_unchanged(client: &mut Client, group: &[Guarded<'_>]) -> Result<bool, Error> {
+    let unchanged = group.iter().map(|Guarded { wanted, .. }| {
+        Compare::mod_revision(wanted.key.clone(), CompareOp::Equal, wanted.seen)
+    });
+    let puts = group
+        .iter()
+        .filter_map(|Guarded { wanted, value }| Some(TxnOp::put(wanted.key.clone(), value.clone()?, None)));
     let transaction = Txn::new().when(unchanged.collect::<Vec<_>>()).and_then(puts.collect::<Vec<_>>());
     Ok(client.txn(transaction).await?.succeeded())
 }

@@ -40,14 +40,14 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("backup save", &["main main.db", "main s3://backups/etcd --keep 48"]),
     ("backup check", &["main.db", "s3://backups/etcd"]),
     ("backup follow", &["--endpoints http://10.0.0.1:2379 /backups"]),
-    ("backup fetch", &["/backups then.db --at 2026-12-24T14:03:00Z"]),
+    ("backup fetch", &["/backups newest.db", "/backups then.db --at 2026-12-24T14:03:00Z"]),
     ("backup list", &["s3://backups/etcd -o json"]),
     ("backups", &["main"]),
     ("diff", &["main --at=-10m --prefix /app/", "main --members", "main --members --values --from main.db"]),
-    ("restore", &["main --at latest", "main --from main.db", "main --revision 48211 --gives-up 7c3a1f0e"]),
+    ("restore", &["main", "main --from main.db", "main --revision 48211 --gives-up 7c3a1f0e"]),
     ("old-data", &["main main-1 old.db"]),
     ("recover", &["main", "main --survivor main-0 --lost main-1,main-2 --gives-up 7c3a1f0e"]),
-    ("restore-keys", &["main --prefix /app/ --undo", "main --at=-10m --prefix /app/ --yes"]),
+    ("restore-keys", &["main --prefix /app/", "main --at=-10m --prefix /app/ --yes"]),
     (
         "mirror",
         &[

@@ -124,13 +124,13 @@ enum Command {
         after_help = "Exit codes: 0 no key differs, 1 some differ, 2 failed, 3 wrong usage, 4 forbidden, 5 timed out."
     )]
     Diff(diff::Arguments),
-    /// Replace an EtcdCluster's data with a backup; works without quorum.
+    /// Replace an EtcdCluster's data with the newest state in its backups, or an earlier one; works without quorum.
     #[command(after_help = EXIT_CODES)]
     Restore(restore::Arguments),
     /// Rebuild an EtcdCluster from one member's volume, after it has permanently lost quorum.
     #[command(after_help = EXIT_CODES)]
     Recover(recover::Arguments),
-    /// Restore keys from a backup, such as a prefix that was deleted.
+    /// Undo the last deletion below a prefix, or restore its keys from a backup.
     #[command(after_help = EXIT_CODES)]
     RestoreKeys(restore_keys::Arguments),
     /// Print the custom resource definitions, for `kubectl apply --server-side -f -`.

@@ -30,6 +30,7 @@ use crate::clusters;
 use crate::connect::{self, Host};
 use crate::ctl::{Forward, client_secret_name, identity_of};
 use crate::problem::Problem;
+use crate::terminal::quoted_flags;
 
 /// Size limit of a file with credentials. A longer one is taken for a wrong file.
 const MAX_CREDENTIAL_BYTES: u64 = 1 << 20;
@@ -129,6 +130,20 @@ impl Target {
     /// Whether it is an etcd that Quorate does not run.
     pub(crate) fn is_foreign(&self) -> bool {
         !self.endpoints.urls.is_empty()
+    }
+
+    /// The flags that lead another command to the same endpoints.
+    pub(crate) fn endpoint_flags(&self) -> Vec<String> {
+        let Endpoints { urls, cacert, cert, key, user, password_file } = &self.endpoints;
+        let path = |file: &Option<PathBuf>| file.as_ref().map(|file| file.display().to_string());
+        quoted_flags([
+            ("endpoints", Some(urls.join(","))),
+            ("cacert", path(cacert)),
+            ("cert", path(cert)),
+            ("key", path(key)),
+            ("user", user.clone()),
+            ("password-file", path(password_file)),
+        ])
     }
 
     /// Connects to the members of the EtcdCluster `name`, as etcd's user root, or to the endpoints.

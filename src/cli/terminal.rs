@@ -154,6 +154,11 @@ pub(crate) fn shell_quote(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
+/// The flags that have a value, for a command that the user copies into a shell.
+pub(crate) fn quoted_flags<const N: usize>(flags: [(&str, Option<String>); N]) -> Vec<String> {
+    flags.into_iter().filter_map(|(flag, value)| Some(format!("--{flag}={}", shell_quote(&value?)))).collect()
+}
+
 /// Shows the progress of a long task in one line of standard error, if that is a terminal.
 pub(crate) struct Progress {
     what: &'static str,

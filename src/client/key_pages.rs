@@ -15,8 +15,10 @@ pub(crate) const MAX_KEY_BYTES: usize = 32 << 20;
 
 #[derive(Clone)]
 pub struct KeyPages {
-    /// The revision at which one member's own data are read; `None` for the cluster's current ones.
+    /// The revision that is read; `None` for the current one.
     revision: Option<i64>,
+    /// Whether the member's own data are read, without asking for quorum.
+    is_serializable: bool,
     ranges: KeyRanges,
     /// The limit of the next request, in keys, and the highest limit that the member can bear.
     limit: u64,
@@ -25,7 +27,13 @@ pub struct KeyPages {
 
 impl KeyPages {
     pub fn of(prefix: &[u8]) -> Self {
-        Self { revision: None, ranges: KeyRanges::of(prefix), limit: 1, most_keys: MOST_KEYS }
+        Self {
+            revision: None,
+            is_serializable: false,
+            ranges: KeyRanges::of(prefix),
+            limit: 1,
+            most_keys: MOST_KEYS,
+        }
     }
 
     /// Limits all pages to what the member can bear.
@@ -34,9 +42,15 @@ impl KeyPages {
         Self { most_keys, ..self }
     }
 
+    /// Reads the keys as the cluster had them at a revision.
+    #[must_use]
+    pub fn at_revision(self, revision: i64) -> Self {
+        Self { revision: Some(revision), ..self }
+    }
+
     /// The keys that the connected member has at a revision.
     pub(crate) fn of_member(ranges: KeyRanges, revision: i64, most_keys: u64) -> Self {
-        Self { revision: Some(revision), ranges, limit: 1, most_keys }
+        Self { revision: Some(revision), is_serializable: true, ranges, limit: 1, most_keys }
     }
 
     /// The next keys, in order. A page may be empty.
@@ -60,10 +74,8 @@ impl KeyPages {
     pub(crate) fn request(&self) -> Option<(Vec<u8>, GetOptions, usize)> {
         let (from, end) = self.ranges.current()?;
         let options = GetOptions::new().with_range(end).with_limit(self.limit.cast_signed());
-        let options = match self.revision {
-            Some(revision) => options.with_revision(revision).with_serializable(),
-            None => options,
-        };
+        let options = options.with_revision(self.revision.unwrap_or_default());
+        let options = if self.is_serializable { options.with_serializable() } else { options };
         Some((from, options, if self.limit == 1 { MAX_KEY_BYTES } else { MAX_PAGE_BYTES }))
     }
 

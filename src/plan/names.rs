@@ -139,7 +139,7 @@ pub const STORE: &str = "quorate.dev/store";
 pub const STORE_ID: &str = "quorate.dev/store-id";
 /// Annotation on a Job: the UID and the generation of the EtcdCluster whose hibernation waits for this backup.
 pub const BEFORE_HIBERNATION: &str = "quorate.dev/before-hibernation";
-/// Annotation on an EtcdRestore: etcd's revision when `kubectl quorate restore` began. The time `latest` waits until the store has it.
+/// Annotation on an EtcdRestore: etcd's revision when `kubectl quorate restore` began. A restore of the last state waits until the store has it.
 pub const AWAIT_REVISION: &str = "quorate.dev/await-revision";
 /// Label: name of the EtcdRestore.
 pub const RESTORE: &str = "quorate.dev/restore";

@@ -16,7 +16,7 @@ use crate::rebuild::{Edits, Rebuild, ReplayEnd, has_all_leases};
 use crate::recovery::decisive_unread;
 use crate::series::Series;
 use crate::store::{Local, Store, StoreError};
-use crate::timeline::Timeline;
+use crate::timeline::{Backup, Timeline};
 use quorate_etcd::bolt::Damage;
 
 /// Pause before the store is read again for a follower's next note, and how late that note may be.
@@ -241,8 +241,10 @@ fn is_fresh(written: i64, now: i64) -> bool {
 fn may_lack_changes(catalog: &Catalog, request: &Request, result: &Result<Choice, Refusal>) -> bool {
     let is_doubtful = match result {
         Ok(choice) => {
-            let highest = catalog.holder(&choice.file).map(|(timeline, _)| timeline.highest());
-            request.target == Target::Latest && choice.revision < highest
+            let ends_early = |(timeline, backup): (&Timeline, &Backup)| {
+                choice.revision.or(backup.revision()) < Some(timeline.highest())
+            };
+            request.target.is_last_state() && catalog.holder(&choice.file).is_some_and(ends_early)
         }
         Err(refusal) => {
             matches!(refusal, Refusal::NotKept(_) | Refusal::AfterEnd { .. } | Refusal::SeveralIds(_))

@@ -6,10 +6,11 @@ use anyhow::Context as _;
 use jiff::Timestamp;
 use quorate_api::quantity::format_bytes;
 use quorate_backup::catalog::Catalog;
-use quorate_backup::choose::{Choice, Refusal, Request, passed_over};
+use quorate_backup::choose::{Choice, Refusal, Request, passed_over, time_of_state};
 use quorate_backup::inspect::Snapshot;
 use quorate_backup::jobs::error::JobError;
 use quorate_backup::jobs::fetch::{FetchJob, RestoredMember};
+use quorate_backup::rebuild::RebuildError;
 use quorate_backup::recovery::{later_timelines, used_before};
 use quorate_etcd::version::{InvalidVersion, Minor};
 use quorate_mirror::switchover::fenced_keys::fence_ids;
@@ -19,7 +20,7 @@ use quorate_report::grouped;
 use serde_json::json;
 
 use super::location::Where;
-use super::state::{describe_choice, describe_later_state, describe_state, explain_refusal};
+use super::state::{describe_choice, describe_gap, describe_later_state, describe_state, explain_refusal};
 use super::time::format_utc;
 use super::when::{ForCluster, When};
 use crate::exit::Exit;
@@ -119,7 +120,7 @@ impl Fetch {
     async fn run(&self) -> anyhow::Result<(String, FetchReport)> {
         self.when.echo();
         let from = &self.from.open()?;
-        let request = &self.when.request(&self.for_cluster);
+        let request = &self.when.request(&self.for_cluster).or_newest(from.name.as_deref());
         let Member {
             quota,
             volume,
@@ -168,7 +169,8 @@ impl Fetch {
         let what = describe_choice(from, &choice, request) + &also.unwrap_or_default();
         let written = job.write(&catalog, &choice, &what).await.map_err(with_remedy)?;
         let snapshot = written.snapshot();
-        let mut notes = describe_origin(&catalog, &choice, request);
+        let time = time_of_state(&from.store, &choice).await?.and_then(round_up_to_second);
+        let mut notes = describe_origin(&catalog, &choice, request, time);
         let unchecked = "It has no checksum, and may lack its member's last writes.";
         notes.extend((!written.has_checksum).then(|| unchecked.to_owned()));
         notes.extend(self.metadata_notes(&written.base, snapshot));
@@ -179,7 +181,6 @@ impl Fetch {
         }
         let revision = snapshot.contents.revision;
         let highest = catalog.holder(&choice.file).map(|(timeline, _)| timeline.highest());
-        let time = choice.time.and_then(|time| Timestamp::from_second(time / 1000).ok());
         let report = FetchReport {
             later_cluster_id: later_timelines(&catalog, request, &choice)
                 .last()
@@ -245,8 +246,18 @@ impl Fetch {
     }
 }
 
-/// Adds the sizes, and the field to raise, to an error about the quota or the volume.
+/// A time that was cut to the second could be before the state's last write.
+fn round_up_to_second(milliseconds: i64) -> Option<Timestamp> {
+    Timestamp::from_second(milliseconds.saturating_add(999) / 1000).ok()
+}
+
+/// Adds what to do to an error about the changes, the quota or the volume.
 fn with_remedy(error: JobError) -> anyhow::Error {
+    if let JobError::Rebuild(RebuildError::Log(.., last) | RebuildError::Skipped(_, last)) = &error {
+        return anyhow::anyhow!(
+            "{error}. To restore without the later changes, use --revision={last}, or revision: {last} in a manifest"
+        );
+    }
     let mebibytes = |bytes: u64| format!("{}Mi", bytes.div_ceil(1 << 20));
     if let JobError::OverQuota { bytes, quota } = error {
         let size = format_bytes(bytes);
@@ -265,9 +276,18 @@ fn with_remedy(error: JobError) -> anyhow::Error {
 }
 
 /// Sentences about the cluster, the time and the backup that a state comes from.
-fn describe_origin(catalog: &Catalog, choice: &Choice, request: &Request) -> Vec<String> {
+fn describe_origin(
+    catalog: &Catalog,
+    choice: &Choice,
+    request: &Request,
+    time: Option<Timestamp>,
+) -> Vec<String> {
     let Some((_, backup)) = catalog.holder(&choice.file) else { return Vec::new() };
-    let time = choice.time.map_or_default(|time| format!(" at {} UTC", format_utc(time)));
+    let is_behind = choice.time.is_some() && time.is_none();
+    let behind = is_behind.then(|| {
+        "Its last changes were stored after an outage, so their time is not known, and later ones may be missing.".to_owned()
+    });
+    let time = time.map_or_default(|time| format!(" at {} UTC", format_utc(time.as_millisecond())));
     let encrypted = match backup.manifest.as_ref().and_then(|manifest| manifest.encrypted) {
         Some(true) => " Its backup is encrypted.",
         Some(false) => " Its backup is not encrypted.",
@@ -279,5 +299,6 @@ fn describe_origin(catalog: &Catalog, choice: &Choice, request: &Request) -> Vec
     let other = passed_over(catalog, request, choice).map(|other| {
         format!("That cluster began empty. For the data from before it, name the cluster ID {}.", other.id)
     });
-    [Some(state), other, describe_later_state(choice, request)].into_iter().flatten().collect()
+    let gap = describe_gap(catalog, choice, request);
+    [Some(state), behind, gap, other, describe_later_state(choice, request)].into_iter().flatten().collect()
 }

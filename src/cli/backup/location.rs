@@ -19,8 +19,8 @@ const VARIABLE_PREFIXES: [&str; 4] = ["AWS_", "AZURE_", "GOOGLE_", "AGE_"];
 #[derive(clap::Args, Debug)]
 pub(crate) struct StoreOptions {
     /// Directory with the credentials of a bucket, in files named like the environment variables that are used without it, such as
-    /// AWS_ACCESS_KEY_ID. The file ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…), what is
-    /// written gets encrypted for these keys; with AGE_IDENTITY (AGE-SECRET-KEY-1…) it can be read.
+    /// AWS_ACCESS_KEY_ID. The file ca.crt contains the CAs of the bucket's own certificate. AGE_IDENTITY (AGE-SECRET-KEY-1…)
+    /// encrypts and decrypts; with AGE_RECIPIENTS (age1…), files are encrypted for these keys instead.
     #[arg(long, value_name = "DIRECTORY")]
     credentials: Option<PathBuf>,
     /// For gs:// without a key, ask Google's metadata service for the identity of this Pod or machine.
@@ -29,6 +29,14 @@ pub(crate) struct StoreOptions {
 }
 
 impl StoreOptions {
+    /// These flags, for a command that the user copies into a shell.
+    pub(crate) fn flags(&self) -> Vec<String> {
+        let credentials = self.credentials.as_ref().map(|directory| directory.display().to_string());
+        let mut flags = crate::terminal::quoted_flags([("credentials", credentials)]);
+        flags.extend(self.workload_identity.then(|| "--workload-identity".to_owned()));
+        flags
+    }
+
     /// Opens a file, a directory or a bucket, whichever `place` names. A directory must exist.
     pub(crate) fn open(&self, place: &Path) -> anyhow::Result<Location> {
         let text = place.to_string_lossy();
@@ -55,9 +63,9 @@ impl StoreOptions {
     /// The settings as they are now. The kubelet replaces the files of a Secret that was edited.
     pub(super) fn settings(&self) -> anyhow::Result<StoreSettings> {
         let is_store_variable = |name: &str| {
-            // A recipient under a name in lower case must not be ignored, or backups would stay unencrypted.
+            // A key under a name in lower case must not be ignored, or backups would stay unencrypted.
             VARIABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
-                || name.to_lowercase().starts_with("age_rec")
+                || ["age_rec", "age_ident"].iter().any(|prefix| name.to_lowercase().starts_with(prefix))
         };
         let mut settings = StoreSettings::new();
         for (name, value) in std::env::vars_os() {

@@ -39,7 +39,7 @@ enum Command {
     /// Keep every change since the last snapshot, too, until this command is stopped. Then any revision can be restored.
     #[command(after_help = EXIT_CODES)]
     Follow(Box<follow::Follow>),
-    /// Write the newest snapshot of a directory or bucket into a file, or the state at a time or revision, and check it.
+    /// Write the newest state in a directory or bucket into a snapshot file, or that of a time or revision, and check it.
     #[command(after_help = EXIT_CODES)]
     Fetch(Box<fetch::Fetch>),
     /// List the snapshots in a directory or bucket.

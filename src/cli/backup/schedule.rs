@@ -59,6 +59,8 @@ pub(crate) struct ClusterName {
 pub(crate) struct Schedule {
     host: Host,
     task: Task,
+    /// Further environment variables of the command.
+    variables: Vec<EnvVar>,
 }
 
 /// How the operator treats a command's Pod.
@@ -84,7 +86,7 @@ impl ClusterName {
                 listed.push_str(line);
                 Ok(())
             };
-            exit = Schedule { host, task }
+            exit = Schedule::new(host, task)
                 .run(&["backup", "list"], output.arguments(), Role::Command, collect_line)
                 .await?;
         }
@@ -121,6 +123,7 @@ impl ClusterName {
         let cluster = schedule.running_cluster().await?;
         let tie = tie_flag(&cluster);
         let mut flags = vec![format!("--name={}", self.name), "--report=/dev/termination-log".to_owned()];
+        flags.push("--lasting".to_owned());
         flags.extend(endpoints(&schedule.task, &cluster).into_iter().chain(tie.clone()));
         let print = |line: &str| terminal::print(&terminal::wrap_to_terminal(line));
         let exit = schedule.run(&["backup", "save"], flags, Role::Backup, print).await?;
@@ -132,7 +135,8 @@ impl ScheduleChoice {
     pub(crate) async fn find(&self, connection: &Options, cluster: &str) -> anyhow::Result<Schedule> {
         let host = connection.open().await?;
         let all = status::backups::list_schedules(&host, cluster).await?;
-        Ok(Schedule { task: self.among(&all, &host, cluster)?.task(), host })
+        let task = self.among(&all, &host, cluster)?.task();
+        Ok(Schedule::new(host, task))
     }
 
     /// The schedule that `--schedule` names, or else a continuous one. `None` if none is named and none is continuous.
@@ -146,7 +150,8 @@ impl ScheduleChoice {
         if all.is_empty() && self.schedule.is_none() {
             return Ok(None);
         }
-        Ok(Some(Schedule { task: self.among(&all, &host, cluster)?.task(), host }))
+        let task = self.among(&all, &host, cluster)?.task();
+        Ok(Some(Schedule::new(host, task)))
     }
 
     /// The named one of a cluster's schedules; or any, if all have the same store.
@@ -173,6 +178,18 @@ impl ScheduleChoice {
 }
 
 impl Schedule {
+    fn new(host: Host, task: Task) -> Self {
+        Self { host, task, variables: Vec::new() }
+    }
+
+    /// Gives the command an environment variable.
+    pub(crate) fn with_variable(mut self, name: &str, value: &str) -> Self {
+        // Kubernetes would expand $(NAME).
+        let value = Some(value.replace('$', "$$"));
+        self.variables.push(EnvVar { name: name.to_owned(), value, value_from: None });
+        self
+    }
+
     /// Runs a command that reads only the store.
     pub(crate) async fn run_alone(&self, verb: &[&str], flags: Vec<String>) -> anyhow::Result<Exit> {
         self.run(verb, flags, Role::Command, terminal::print).await
@@ -211,7 +228,7 @@ impl Schedule {
         role: Role,
         print: impl FnMut(&str) -> anyhow::Result<()>,
     ) -> anyhow::Result<Exit> {
-        let Self { host, task } = self;
+        let Self { host, task, variables } = self;
         let verb = verb.iter().map(|word| (*word).to_owned());
         let arguments: Vec<String> =
             verb.chain(access(&task.store, None, true).arguments).chain(flags).collect();
@@ -227,6 +244,7 @@ impl Schedule {
             if role == Role::Backup {
                 CONTAINER.clone_into(&mut container.name);
             }
+            container.env.get_or_insert_default().extend(variables.iter().cloned());
             container.env.get_or_insert_default().extend(terminal::width().map(|columns| EnvVar {
                 name: terminal::COLUMNS_VARIABLE.to_owned(),
                 value: Some(columns.to_string()),

@@ -19,19 +19,13 @@ pub(super) const UNDER_ALARM: &str = "was taken under the alarm CORRUPT, so its 
 /// The most ranges of revisions that a refusal names.
 const MAX_NAMED_RANGES: usize = 10;
 
-/// Chooses the state that the request means, or explains the refusal.
-async fn choose_state(place: &Location, request: &Request) -> anyhow::Result<(Catalog, Choice)> {
-    let (catalog, choice) = place.try_choose(request).await?;
-    let choice = choice.map_err(|refusal| explain_refusal(place, &catalog, request, refusal))?;
-    Ok((catalog, choice))
-}
-
 /// The named file, or the newest backup.
 pub(crate) async fn named_or_newest(place: &Location, request: &Request) -> anyhow::Result<String> {
-    match &place.name {
-        Some(name) => Ok(name.clone()),
-        None => Ok(choose_state(place, request).await?.1.file),
+    if let Some(name) = &place.name {
+        return Ok(name.clone());
     }
+    let (catalog, choice) = place.try_choose(request).await?;
+    Ok(choice.map_err(|refusal| explain_refusal(place, &catalog, request, refusal))?.file)
 }
 
 /// Turns a refusal into an error that also names what can be restored instead.
@@ -73,18 +67,28 @@ pub(crate) fn explain_refusal(
         | Refusal::SeveralClusters(_)
         | Refusal::SeveralFiles(_)
         | Refusal::Tie(_)
+        | Refusal::UnderAlarm(_)
         | Refusal::Future(_) => Problem::Usage(format!("{here}: {refusal}")).into(),
     }
 }
 
 /// Opens the snapshot of the state that the request means; its temporary file is already unlinked. With JSON output nothing
-/// is printed, because a Pod's log mixes standard error into the output.
+/// is printed, because a Pod's log mixes standard error into the output. `alternative` is a sentence for a revision that the store lacks.
 pub(crate) async fn fetch_snapshot(
     place: &Location,
     request: &Request,
     output: Output,
+    alternative: Option<&str>,
 ) -> anyhow::Result<(Snapshot, Choice)> {
-    let (_, choice) = choose_state(place, request).await?;
+    let (catalog, choice) = place.try_choose(request).await?;
+    let choice = choice.map_err(|refusal| {
+        let lacks_revision = matches!((request.target, &refusal), (Target::Revision(_), Refusal::NotKept(_)));
+        let error = explain_refusal(place, &catalog, request, refusal);
+        match alternative.filter(|_| lacks_revision) {
+            Some(alternative) => Problem::Other(format!("{error} {alternative}")).into(),
+            None => error,
+        }
+    })?;
     if choice.revision.is_some() && !output.is_json() {
         terminal::print(&format!("{}.\n", describe_choice(place, &choice, request)))?;
     } else if place.name.is_none() && request.file.is_none() && !output.is_json() {
@@ -99,17 +103,29 @@ pub(super) fn describe_choice(place: &Location, choice: &Choice, request: &Reque
     let Some(revision) = choice.revision else { return file };
     let more = match request.target {
         Target::Time(time) => format!(", as at {} UTC", format_utc(time)),
-        Target::Latest => ", the last one that is kept".to_owned(),
+        Target::Latest | Target::Newest => ", the last one that is kept".to_owned(),
         Target::Backup | Target::Revision(_) => String::new(),
     };
     format!("Revision {revision}{more}, from {file}")
 }
 
-/// A hint that later revisions can be restored, if the user has named no time or revision and so would miss them.
+/// A hint that later revisions can be restored, if the user has named only a file and so would miss them.
 pub(super) fn describe_later_state(choice: &Choice, request: &Request) -> Option<String> {
     let later = Some(choice.later).filter(|later| *later > 0 && request.target == Target::Backup)?;
     let revisions = if later == 1 { "revision is" } else { "revisions are" };
     Some(format!("{later} later {revisions} kept: ask for `latest` to get all."))
+}
+
+/// A sentence about revisions that the store knows of, if the last state that can be restored lacks them.
+pub(super) fn describe_gap(catalog: &Catalog, choice: &Choice, request: &Request) -> Option<String> {
+    let (timeline, backup) = catalog.holder(&choice.file).filter(|_| request.target.is_last_state())?;
+    let last = choice.revision.or(backup.revision())?;
+    let highest = timeline.highest();
+    (highest > last).then(|| {
+        format!(
+            "etcd has reached revision {highest}, but the changes after revision {last} are missing in the store, or were rolled back."
+        )
+    })
 }
 
 pub(super) fn empty_store_error(place: &Location) -> anyhow::Error {

@@ -13,17 +13,17 @@ enum At {
     Time(Zoned),
 }
 
-/// A state in a store. Without these flags it is that of the newest backup.
+/// A state in a store. Each command has its own default.
 #[derive(clap::Args, Debug)]
 pub(crate) struct When {
     /// The state at the end of this revision of etcd: a backup's revision, or any revision with continuous backups.
     #[arg(long, value_name = "REVISION", value_parser = parse_revision, conflicts_with = "at")]
     pub(crate) revision: Option<i64>,
-    /// "latest" for the last state that is kept. With continuous backups, also a time: 14:03 or "yesterday 14:03" in the time zone
-    /// of this machine, "2026-12-24 14:03:00 UTC", or "10 minutes ago".
+    /// With continuous backups, the state at this time: 14:03 or "yesterday 14:03" in the time zone of this machine,
+    /// "2026-12-24 14:03:00 UTC", or "10 minutes ago". "latest" is the last state that is kept.
     #[arg(long, value_name = "TIME", value_parser = parse_point_in_time, allow_hyphen_values = true)]
     at: Option<At>,
-    /// File name of a backup, as `backups` shows it. With --at or --revision, the backup to which the changes are applied.
+    /// File name of a backup, as `backups` shows it: its own state, without later changes. With --at or --revision, the backup to which the changes are applied.
     #[arg(long, value_name = "FILE", value_parser = file_name)]
     pub(crate) file: Option<String>,
     /// Name of the cluster whose backups are used, if the store holds several clusters.
@@ -117,7 +117,7 @@ fn parse_point_in_time(text: &str) -> Result<At, String> {
 }
 
 /// Reads a number, also with separators between groups of three digits.
-fn parse_revision(text: &str) -> Result<i64, String> {
+pub(crate) fn parse_revision(text: &str) -> Result<i64, String> {
     let groups: Vec<&str> = text.trim().split([',', '.', '_', ' ', '\'', '\u{a0}', '\u{202f}']).collect();
     let is_grouped = groups.iter().skip(1).all(|group| group.len() == 3);
     let number = groups.concat().parse().ok().filter(|number| is_grouped && *number > 0);

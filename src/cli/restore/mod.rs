@@ -137,11 +137,11 @@ impl Restore {
         Ok(Exit::Done)
     }
 
-    /// The EtcdRestore. For `--at latest`, it is annotated with etcd's current revision, which the store must reach first.
+    /// The EtcdRestore. For the last state, it is annotated with etcd's current revision, which the store must reach first.
     async fn restore_object(&self, from: RestoreFrom, gives_up: &str) -> EtcdRestore {
-        let is_latest = from.time.as_deref() == Some("latest");
+        let is_last_state = from.is_last_state();
         let mut object = self.target.restore_object(from, gives_up, self.arguments.raise_revision_to);
-        if is_latest && let Ok(revision) = self.target.ask_revision().await {
+        if is_last_state && let Ok(revision) = self.target.ask_revision().await {
             object.annotations_mut().insert(names::AWAIT_REVISION.to_owned(), revision.to_string());
         }
         object
@@ -150,10 +150,13 @@ impl Restore {
     async fn from(&self) -> anyhow::Result<RestoreFrom> {
         let Arguments { source, when, drop_leases, member_file, .. } = &self.arguments;
         let from = source.find(&self.target.host, &self.target.found, self.target.output).await?;
+        // An EtcdBackup that the user has not named only leads to a store, which may have a later state.
+        let names_state = source.names_a_backup() || when.file.is_some() || when.revision.is_some();
+        let latest = (from.backup_ref.is_some() && !names_state).then(|| "latest".to_owned());
         Ok(RestoreFrom {
             file: from.file.clone().or_else(|| when.file.clone()),
             revision: when.revision,
-            time: when.time(),
+            time: when.time().or(latest),
             cluster: when.of_cluster.clone(),
             cluster_id: when.cluster_id.clone(),
             drop_leases: *drop_leases,

@@ -14,9 +14,9 @@ use crate::connect::Host;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::status::backups::{list_schedules, single_backups};
-use crate::terminal::shell_quote;
+use crate::terminal::quoted_flags;
 
-/// Without these flags it is the cluster's schedule, or else its newest EtcdBackup.
+/// Without these flags it is the store of the cluster's schedule, or else of its newest EtcdBackup.
 #[derive(clap::Args, Debug)]
 pub(super) struct Source {
     #[command(flatten)]
@@ -36,6 +36,10 @@ pub(super) struct Source {
 }
 
 impl Source {
+    pub(super) fn names_a_backup(&self) -> bool {
+        self.backup.is_some()
+    }
+
     pub(super) async fn find(
         &self,
         host: &Host,
@@ -97,12 +101,11 @@ impl Source {
 pub(super) fn source_flags(from: &RestoreFrom) -> Vec<String> {
     let BackupStore { url, secret_ref, claim_name, .. } = from.store.clone().unwrap_or_default();
     let name = |source: &Option<SourceRef>| source.clone().map(|source| source.name);
-    let all = [
+    quoted_flags([
         ("schedule", name(&from.schedule_ref)),
         ("backup", name(&from.backup_ref)),
         ("from", url),
         ("claim", claim_name),
         ("secret", secret_ref.map(|secret| secret.name)),
-    ];
-    all.into_iter().filter_map(|(flag, value)| Some(format!("--{flag}={}", shell_quote(&value?)))).collect()
+    ])
 }

@@ -4,9 +4,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use etcd_client::Client;
-use quorate_backup::choose::{Request, Target as StateTarget};
+use quorate_backup::choose::{Choice, Request};
 use quorate_backup::inspect::Snapshot;
-use quorate_backup::restore::{Comparison, KeyState};
+use quorate_backup::jobs::location::Location;
+use quorate_backup::restore::{Comparison, KeyState, RestoreError};
+use quorate_client::error::{EtcdError, classify};
 use quorate_etcd::key::Key;
 
 use super::report::Counts;
@@ -25,7 +27,7 @@ pub(crate) struct Sides {
     /// Name of the EtcdCluster; left out with --endpoints.
     #[arg(value_name = "NAME", value_parser = crate::object_name::parse_cluster)]
     pub(crate) name: Option<String>,
-    /// The snapshot, from `backup save` or `etcdctl snapshot save`; or a directory or bucket, for the newest one in it.
+    /// The snapshot, from `backup save` or `etcdctl snapshot save`; or a directory or bucket with backups.
     /// Default: the store of the cluster's EtcdBackupSchedule.
     #[arg(long, value_name = "FILE", conflicts_with = "schedule")]
     pub(crate) from: Option<PathBuf>,
@@ -54,15 +56,19 @@ pub(crate) struct KeyComparison {
     pub(crate) counts: Counts,
     pub(super) client: Client,
     pub(super) members: Members,
-    /// How many later revisions the store has. Set only if the user has named no state, and so has got the newest snapshot of the
-    /// running etcd.
-    pub(super) later_than_newest: Option<i64>,
+    pub(super) choice: Choice,
 }
 
 impl KeyComparison {
     /// The states of the next keys, in their order.
     pub(crate) async fn next(&mut self) -> anyhow::Result<Option<Vec<KeyState>>> {
-        let states = self.comparison.next(&mut self.client).await.context("could not compare the keys")?;
+        let states = match self.comparison.next(&mut self.client).await {
+            Err(RestoreError::Etcd(error)) if classify(&error) == Some(EtcdError::Compacted) => {
+                let what = "etcd has compacted the revision at which the keys are listed: list them again, without --until and --yes";
+                return Err(Problem::Other(what.to_owned()).into());
+            }
+            states => states.context("could not compare the keys")?,
+        };
         self.counts.add(states.as_deref().unwrap_or_default());
         Ok(states)
     }
@@ -93,15 +99,24 @@ impl Sides {
         self.choice.schedule.is_some() || !self.when.arguments().is_empty()
     }
 
+    /// Whether a time, a revision, a file or another cluster is named.
+    pub(super) fn names_a_state(&self) -> anyhow::Result<bool> {
+        let place = self.from.as_ref().map(|from| self.access.open(from)).transpose()?;
+        Ok(!self.when.arguments().is_empty() || place.is_some_and(|place| place.name.is_some()))
+    }
+
     /// The cluster's schedule, and all flags for a command in its Pod.
     pub(crate) async fn schedule(&self, flags: Vec<String>) -> anyhow::Result<(Schedule, Vec<String>)> {
+        Ok((self.find_schedule().await?, self.flags(flags)))
+    }
+
+    pub(super) async fn find_schedule(&self) -> anyhow::Result<Schedule> {
         let name = if self.target.is_foreign() { None } else { self.name.as_ref() };
         let Some(name) = name else {
             let what = "give the NAME of an EtcdCluster, or --from and --endpoints";
             return Err(Problem::Usage(what.to_owned()).into());
         };
-        let flags = self.flags(flags);
-        Ok((self.choice.find(&self.target.connection, name).await?, flags))
+        self.choice.find(&self.target.connection, name).await
     }
 
     /// Adds the prefix and the state to the flags of a command in a Pod.
@@ -130,18 +145,27 @@ impl Sides {
     }
 
     pub(crate) async fn snapshot(&self, from: &Path, output: Output) -> anyhow::Result<Snapshot> {
-        Ok(state::fetch_snapshot(&self.access.open(from)?, &self.request(), output).await?.0)
+        Ok(state::fetch_snapshot(&self.access.open(from)?, &self.request(), output, None).await?.0)
     }
 
     /// Begins to compare the snapshot with etcd.
     pub(crate) async fn compare(&self, from: &Path, output: Output) -> anyhow::Result<KeyComparison> {
-        let place = self.access.open(from)?;
-        let request = self.request();
-        if request.target == StateTarget::Latest {
+        self.compare_state(&self.access.open(from)?, &self.request(), output, None).await
+    }
+
+    /// Begins to compare a state with etcd. `alternative` is a sentence for a revision that the store lacks.
+    pub(super) async fn compare_state(
+        &self,
+        place: &Location,
+        request: &Request,
+        output: Output,
+        alternative: Option<&str>,
+    ) -> anyhow::Result<KeyComparison> {
+        if request.target.is_last_state() {
             let (id, revision) = self.members().await?.head()?;
-            place.wait_for_revision(&request, &id.to_string(), revision).await?;
+            place.wait_for_revision(request, &id.to_string(), revision).await?;
         }
-        let (snapshot, choice) = state::fetch_snapshot(&place, &request, output).await?;
+        let (snapshot, choice) = state::fetch_snapshot(place, request, output, alternative).await?;
         let comparison =
             Comparison::of(&snapshot, self.prefix()).context("could not sort the snapshot's keys")?;
         let members = self.members().await?;
@@ -150,16 +174,6 @@ impl Sides {
             members.reading().iter().map(|(_, answer)| answer.db_used_bytes.unsigned_abs()).max();
         let comparison =
             comparison.with_page_keys(members.read_limits.page_keys(used_bytes.unwrap_or_default()));
-        let names_no_state =
-            place.name.is_none() && request.file.is_none() && request.target == StateTarget::Backup;
-        let is_newest_snapshot = names_no_state && choice.cluster_id == Some(members.head()?.0.to_string());
-        Ok(KeyComparison {
-            snapshot,
-            comparison,
-            counts: Counts::default(),
-            client,
-            members,
-            later_than_newest: is_newest_snapshot.then_some(choice.later),
-        })
+        Ok(KeyComparison { snapshot, comparison, counts: Counts::default(), client, members, choice })
     }
 }

@@ -23,7 +23,7 @@ use crate::problem::Problem;
 use crate::reach::Members;
 use crate::terminal;
 
-const NEEDS_ROOT: &str = "etcd's history is read from a snapshot, which needs the role root. Log in as root, or name a state in a backup without --undo";
+const NEEDS_ROOT: &str = "etcd's history is read from a snapshot, which needs the role root. Log in as root, or restore from a backup with --at latest, without --undo";
 
 pub(super) async fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
     let sides = &arguments.sides;
@@ -47,6 +47,11 @@ pub(super) async fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
         return Err(Problem::Usage(what).into());
     }
     let deletions = read_history(&members, sides.prefix()).await?;
+    let until = arguments.until(deletions.revision())?;
+    if since.is_some_and(|since| since > until) {
+        let what = format!("--until={until} is before the state that is named: name an earlier state");
+        return Err(Problem::Usage(what).into());
+    }
     let catalog = match &place {
         Some(place) => Some(read_catalog(place, &request, &id, &deletions).await),
         None => None,
@@ -61,7 +66,7 @@ pub(super) async fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
     if let Some(why) = &search.store_error {
         terminal::print(&format!("The backup is not used: {}.\n", why.trim_end_matches('.')))?;
     }
-    let Some(UndoRange { after, until, heading, notes }) = found else {
+    let Some(UndoRange { after, heading, notes }) = found else {
         terminal::print(&describe_no_deletion(&search.deletions))?;
         terminal::print(sides.hint(&Counts::default()))?;
         return Ok(Exit::Degraded);
@@ -69,10 +74,10 @@ pub(super) async fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
     terminal::print(&heading)?;
     let Undo { states, created_later } = search.deletions.undo(after, until)?;
     let mut counts = Counts::default();
-    let mut report = Report::new(arguments.yes, arguments.overwrite);
+    let mut report = Report::new(arguments, until);
     counts.add(&states);
     let mut client = members.dialer.connect(members.best()?.1).await?;
-    report.add(states, &mut client, |record| search.deletions.value(record)).await?;
+    report.add(&states, &mut client, |record| search.deletions.value(record)).await?;
     terminal::print(&report.describe(&counts, after))?;
     if created_later > 0 {
         terminal::print(&format!("{created_later} created and deleted since then, not restored.\n"))?;
@@ -84,14 +89,13 @@ pub(super) async fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
         ))?;
     }
     terminal::print(&notes)?;
-    let exit = report.finish()?;
+    let exit = report.finish(vec!["--undo".to_owned(), format!("--revision={after}")]).await?;
     Ok(if counts.is_empty() { Exit::Degraded } else { exit })
 }
 
-/// The deletions that are undone: those above the revision `after` and up to `until`.
+/// The deletions that are undone: those above the revision `after`.
 struct UndoRange {
     after: i64,
-    until: i64,
     heading: String,
     notes: String,
 }
@@ -118,7 +122,7 @@ async fn run_in_pod(arguments: &Arguments) -> anyhow::Result<Option<Exit>> {
         }
     }
     let Some(schedule) = sides.choice.continuous(schedules, host, name)? else { return Ok(None) };
-    let exit = schedule.run_with_etcd(&["restore-keys", "--from"], sides.flags(arguments.switches())).await;
+    let exit = arguments.run_in_pod(schedule).await;
     Ok(Some(exit.context("the continuous backup was not read; --no-backup asks only etcd")?))
 }
 
@@ -130,7 +134,7 @@ async fn named_revision(
 ) -> anyhow::Result<Option<i64>> {
     let usage = |what: &str| Err(Problem::Usage(what.to_owned()).into());
     match (request.target, place) {
-        (Target::Backup, _) => Ok(None),
+        (Target::Backup | Target::Newest, _) => Ok(None),
         (Target::Revision(revision), _) => Ok(Some(revision)),
         (Target::Latest, _) => {
             usage("--undo takes a time from before the deletion: name one, or leave --at out")
@@ -174,7 +178,7 @@ async fn find_since(search: &mut Search<'_>, revision: i64) -> Result<UndoRange,
             "deletions are known only after revision {known_after}{why}, so nothing was written. For an earlier one, restore from a backup without --undo"
         )));
     }
-    Ok(UndoRange { after: revision, until: i64::MAX, heading: String::new(), notes: String::new() })
+    Ok(UndoRange { after: revision, heading: String::new(), notes: String::new() })
 }
 
 async fn find_last(search: &mut Search<'_>) -> Option<UndoRange> {
@@ -186,7 +190,7 @@ async fn find_last(search: &mut Search<'_>) -> Option<UndoRange> {
     );
     let notes = match search.find_previous(deletion).await {
         Some(previous) => format!(
-            "The deletion before it: {}. To undo both, add --revision={}.\n",
+            "The deletion before it: {}. To undo both, add --undo --revision={}.\n",
             describe_deletion(previous),
             previous.first_revision - 1
         ),
@@ -196,7 +200,7 @@ async fn find_last(search: &mut Search<'_>) -> Option<UndoRange> {
             grouped(search.deletions.known_after())
         ),
     };
-    Some(UndoRange { after: deletion.first_revision - 1, until: deletion.last_revision, heading, notes })
+    Some(UndoRange { after: deletion.first_revision - 1, heading, notes })
 }
 
 fn format_prefix(prefix: &[u8]) -> String {
@@ -216,42 +220,38 @@ fn describe_deletion(Deletion { first_revision, last_revision, keys, time, .. }:
 fn describe_no_deletion(deletions: &Deletions) -> String {
     let none = format!("No key without a lease was deleted below {}", format_prefix(deletions.prefix()));
     match deletions.known_after() {
-        ..=1 => format!("{none}. Check the prefix.\n"),
+        ..=1 => {
+            format!("{none}. Check the prefix. To copy keys from a backup, use --at latest without --undo.\n")
+        }
         revision => format!(
-            "{none} after revision {}, and earlier deletions are not known. Check the prefix, or restore from a backup without --undo.\n",
+            "{none} after revision {}, and earlier deletions are not known. Check the prefix, or restore from a backup: --at latest, without --undo, takes its newest state.\n",
             grouped(revision)
         ),
     }
 }
 
-/// A line for a user who restores from the snapshot of a revision, if the deleted keys may have had newer values.
-pub(super) async fn warn_of_outdated_values(
+/// A line for a user who lists the keys of a revision, if `--undo` would give the deleted ones newer values.
+pub(super) async fn describe_later_values(
     members: &Members,
     prefix: &[u8],
     revision: i64,
     later_stored: i64,
-    has_written: bool,
 ) -> String {
-    let remedy = if has_written {
-        "For their last values, repeat the command with --undo --overwrite, at first without --yes: that also reverts what clients have written since."
-    } else {
-        "For their last values, add --undo."
-    };
+    let remedy = format!(
+        "For their last values, use --undo: without a state for the last deletion, or with --revision={revision} for all keys that existed then."
+    );
     // The restore itself needs neither the role root nor space for a second snapshot.
     let deletions = read_history(members, prefix).await.ok();
-    let unknown = "Warning: the deleted keys may have been written after this snapshot.";
+    let unknown = "The deleted keys may have been written after this revision.";
     match deletions.map(|deletions| (deletions.count_written_after(revision), deletions.known_after())) {
         Some((0, known_after)) if known_after <= revision => String::new(),
         Some((0, _)) if later_stored == 0 => {
             format!("{unknown} etcd has compacted that history, and the store has no later changes.\n")
         }
         Some((0, _)) | None => format!("{unknown} {remedy}\n"),
-        Some((1, _)) => format!(
-            "Warning: 1 deleted key was written after this snapshot, which lacks that value. {remedy}\n"
-        ),
-        Some((count, _)) => format!(
-            "Warning: {} deleted keys were written after this snapshot, which lacks those values. {remedy}\n",
-            grouped(count)
-        ),
+        Some((1, _)) => format!("1 deleted key was written after this revision. {remedy}\n"),
+        Some((count, _)) => {
+            format!("{} deleted keys were written after this revision. {remedy}\n", grouped(count))
+        }
     }
 }

@@ -1,5 +1,5 @@
 //! Regular tests whether a backup can be restored: the state that a restore would choose is checked as for a restore. With a
-//! continuous schedule that state is `latest`, and the changes before its backup must also lead to that backup.
+//! continuous schedule that state has the last changes, and the changes before its backup must also lead to that backup.
 //!
 //! | the Pod | the status | next |
 //! |---|---|---|
@@ -114,15 +114,11 @@ pub fn next(
         return None;
     }
     let cluster = observed.cluster.as_ref()?;
-    let from = StartFrom {
-        cluster: Some(task.cluster.clone()),
-        time: schedule.continuous.then(|| "latest".to_owned()),
-        ..backup(task.store.clone(), None)
-    };
+    let from = StartFrom { cluster: Some(task.cluster.clone()), ..backup(task.store.clone(), None) };
     test_pod_manifests(task, &name(task), cluster, installation, &from).map(RestoreTestStep::Begin)
 }
 
-/// Names a file in a store, or the newest backup, as the data to start from.
+/// Names a file in a store, or its newest state, as the data to start from.
 pub fn backup(store: BackupStore, file: Option<String>) -> StartFrom {
     StartFrom { store: Some(store), file, ..StartFrom::default() }
 }

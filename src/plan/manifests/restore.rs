@@ -68,7 +68,7 @@ fn fetch_flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Ve
         ("for", Some(desired.version.minor.text().to_owned())),
         ("file", file.cloned()),
         ("revision", text(from.revision)),
-        ("at", from.time.clone().or_else(|| from.or_empty.then(|| "latest".to_owned()))),
+        ("at", from.time.clone()),
         ("cluster", cluster),
         ("cluster-id", from.cluster_id.clone()),
         ("for-cluster", Some(desired.name.clone())),

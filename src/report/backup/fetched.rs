@@ -10,7 +10,7 @@ use super::manifest::Parent;
 /// The variable that names the file for the report. An image that does not know a variable ignores it, but rejects a flag.
 pub const REPORT_VARIABLE: &str = "QUORATE_FETCH_REPORT";
 
-/// The variable with a revision of the running cluster that `--at latest` waits for. Earlier images ignore it.
+/// The variable with a revision of the running cluster that a restore of the last state waits for. Earlier images ignore it.
 pub const AWAIT_REVISION_VARIABLE: &str = "QUORATE_AWAIT_REVISION";
 
 /// A checked backup. "The newest", "latest" and a time may soon mean another state; a file and a revision do not.
@@ -19,7 +19,7 @@ pub const AWAIT_REVISION_VARIABLE: &str = "QUORATE_AWAIT_REVISION";
 pub struct FetchReport {
     /// The snapshot. Absent if the store was empty.
     pub file: Option<String>,
-    /// Absent if the snapshot's own state was asked for; present for a revision, a time, or changes up to `latest`.
+    /// Present if changes were applied to the snapshot, or if a revision or a time was asked for.
     pub revision: Option<i64>,
     /// A [`Summary`] of the state, or why the cluster starts empty.
     pub contents: String,
@@ -44,7 +44,7 @@ pub struct FetchReport {
 
 /// The sentence in [`FetchReport::contents`], such as "Revision 7, 3 keys, 20Ki.".
 ///
-/// The status of an EtcdRestore stores this sentence, and has a field for the revision only if a revision or a time was asked for.
+/// The status of an EtcdRestore stores this sentence, and has a field for the revision only if the report has one.
 /// So the beginning of the sentence is a stored format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
