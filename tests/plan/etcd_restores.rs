@@ -202,8 +202,8 @@ fn a_recovery_orders_its_survivor_until_quorum_is_back_or_the_members_do_not_sto
 }
 
 #[test]
-fn latest_waits_for_the_last_writes() {
-    let mut asked = restore(&json!({"scheduleRef": {"name": "main"}, "time": "latest"}), &json!({}));
+fn the_newest_state_waits_for_the_last_writes() {
+    let mut asked = restore(&json!({"scheduleRef": {"name": "main"}}), &json!({}));
     asked.metadata.creation_timestamp = serde_json::from_value(json!(at(0))).unwrap();
     let ready = json!({"type": "Ready", "status": "True", "reason": "Healthy", "message": "", "lastTransitionTime": at(0)});
     let status = json!({"clusterID": "a1", "members": [{"name": "main-0"}], "conditions": [ready]});
@@ -215,6 +215,15 @@ fn latest_waits_for_the_last_writes() {
     };
     assert_reports(&step(&asked, &observed, 0), Phase::Checking, "the last writes");
     assert!(matches!(step(&asked, &observed, 1), Next::BeginTest(_)));
+    let mut by_store = restore(&json!({"store": store()}), &json!({}));
+    by_store.metadata.creation_timestamp.clone_from(&asked.metadata.creation_timestamp);
+    let without_schedule = Observed { cluster: observed.cluster.clone(), ..usual() };
+    assert_reports(&step(&by_store, &without_schedule, 0), Phase::Checking, "the last writes");
+    let mut named = asked.clone();
+    named.spec.from.file = Some("main.db".to_owned());
+    assert!(matches!(step(&named, &observed, 0), Next::BeginTest(_)));
+    named.spec.from.time = Some("latest".to_owned());
+    assert_reports(&step(&named, &observed, 0), Phase::Checking, "the last writes");
     asked.metadata.annotations =
         Some([(quorate_plan::names::AWAIT_REVISION.to_owned(), "306".to_owned())].into());
     let Next::BeginTest([pod, _]) = step(&asked, &observed, 0) else { panic!("no Pod") };

@@ -306,13 +306,14 @@ pub fn store_of(restore: &EtcdRestore, observed: &Observed) -> Option<BackupStor
 
 /// Whether the store may still lack writes from before the creation of the EtcdRestore, which asks for the last state.
 fn may_lack_last_writes(restore: &EtcdRestore, observed: &Observed, now: Timestamp) -> bool {
-    let is_followed =
-        observed.schedule.as_ref().is_some_and(|schedule| schedule.spec.continuous && !schedule.spec.paused);
+    // Without a schedule, it is not known whether changes are written to the store.
+    let may_be_followed =
+        observed.schedule.as_ref().is_none_or(|schedule| schedule.spec.continuous && !schedule.spec.paused);
     let is_new = restore
         .creation_timestamp()
         .is_some_and(|at| now.duration_since(at.0) < restore_test::CHANGE_STORAGE_DELAY);
     restore.spec.from.is_last_state()
-        && is_followed
+        && may_be_followed
         && is_new
         && observed.cluster.as_ref().is_some_and(is_ready)
 }
