@@ -8,8 +8,7 @@ spec:
     store:
       claimName: main-backups
     cluster: main
-    time: latest
-    # Or a backup as `kubectl quorate backups` shows it, or a state in between where the schedule has continuous: true:
+    # For an earlier state, a backup as `kubectl quorate backups` shows it, or a state in between where the schedule has continuous: true:
     # file: main-7c3a1f0e-20261224T021700Z.by-main.db
     # revision: 48211
     # time: "2026-12-24T14:03:00Z"

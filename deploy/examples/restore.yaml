@@ -10,7 +10,6 @@ spec:
     # Or backupRef, or a store as in backup.yaml.
     scheduleRef:
       name: main
-    # Or a time such as "2026-12-24T14:03:00Z", or a revision or a file instead of this field.
-    time: latest
+    # For an earlier state, add a time such as "2026-12-24T14:03:00Z", a revision or a file.
   # The current cluster ID confirms that its data will be replaced: kubectl get ec main -o jsonpath={.status.clusterID}
   givesUp: "7c3a1f0e"

@@ -14,7 +14,6 @@ patches:
     patch: |
       # An empty start would prove nothing.
       - {op: remove, path: /spec/startFrom/orEmpty}
-      - {op: add, path: /spec/startFrom/time, value: latest}
       # With the same CA, the copy's certificates would open the live cluster.
       - {op: remove, path: /spec/tls}
       - {op: remove, path: /spec/deletionProtection}
