@@ -26,9 +26,12 @@ async fn a_lost_cluster_is_made_anew_from_a_file() {
         let (_, said, _) = quorate(&["status", "main", "-n", &story.namespace]);
         assert!(said.contains("Backup    ") && said.contains(" ago, revision 301, "), "{said}");
         let (code, said, wrong) =
-            quorate(&["restore-keys", "main", "--prefix", "/app/", "-n", &story.namespace]);
+            quorate(&["restore-keys", "main", "--at=latest", "--prefix", "/app/", "-n", &story.namespace]);
         assert_eq!(code, Some(0), "{said}{wrong}");
-        assert!(said.contains("Z.by-main.db is the newest") && said.contains(": 0 unchanged"), "{said}");
+        assert!(
+            said.contains("Revision 301, the last one that is kept") && said.contains(": 0 unchanged"),
+            "{said}"
+        );
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("main.db").to_str().unwrap().to_owned();
         let (code, said, wrong) = quorate(&["backup", "save", "main", &file, "-n", &story.namespace]);
@@ -87,7 +90,7 @@ async fn a_new_cluster_starts_from_a_backup() {
             "restored",
             "--type=json",
             "-p",
-            r#"[{"op": "remove", "path": "/spec/startFrom/file"}, {"op": "add", "path": "/spec/startFrom/time", "value": "latest"}]"#,
+            r#"[{"op": "remove", "path": "/spec/startFrom/file"}]"#,
         ]);
         eventually("all three members serve", async || {
             let status = story.cluster_named("restored").await.status?;
@@ -173,6 +176,74 @@ async fn a_revision_between_two_backups_comes_back() {
         let consent = format!("--gives-up={}", story.status().await.cluster_id.unwrap());
         says(&["restore", "--revision=51", &consent], 0, "main serves");
         assert_eq!(story.count("main-1", "key-").await, 50);
+    })
+    .await;
+}
+
+/// No manifest and no command names a state.
+#[tokio::test]
+async fn a_restore_has_the_changes_after_the_last_snapshot() {
+    story("newest", async |story| {
+        story.create(json!({"replicas": 1})).await;
+        let first = story.healthy().await.cluster_id.unwrap();
+        let kubectl = |arguments: &[&str]| kubectl(&[&["-n", &story.namespace], arguments].concat());
+        kubectl(&["apply", "-f", concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/examples/backup.yaml")]);
+        // A yearly schedule makes no further snapshot that could have the keys.
+        let continuous = r#"{"spec": {"continuous": true, "schedule": "0 0 1 1 *"}}"#;
+        kubectl(&["patch", "ebs", "main", "--type=merge", "-p", continuous]);
+        let schedules = story.api::<EtcdBackupSchedule>();
+        let is_followed = async |cluster_id: &str| {
+            eventually("the schedule has a backup of the cluster ID", async || {
+                schedules.get("main").await.unwrap().status?.last?.file.contains(cluster_id).then_some(())
+            })
+            .await;
+            kubectl(&["wait", "--for=condition=ChangesKept", "ebs/main", "--timeout=120s"]);
+        };
+        let count = async |prefix: &str| {
+            let status = story.healthy().await;
+            story.count(&status.members[0].name, prefix).await
+        };
+        is_followed(&first).await;
+        story.write("order-", 5).await;
+
+        // The listing is made in a Pod, and its command is for this terminal.
+        let delete = async |prefix: &str| {
+            let all = Some(DeleteOptions::new().with_prefix());
+            story.etcd("main-0").await.delete(prefix, all).await.unwrap();
+        };
+        delete("order-").await;
+        let (_, listing, errors) = quorate(&["restore-keys", "main", "--prefix=order-", "-n", &story.namespace]);
+        let command = listing.lines().last().and_then(|line| line.strip_prefix("  kubectl quorate "));
+        let command: Vec<&str> = command.unwrap_or_else(|| panic!("{listing}{errors}")).split(' ').collect();
+        story.write("order-unlisted-", 1).await;
+        delete("order-unlisted-").await;
+        let (code, said, wrong) = quorate(&command);
+        assert!(code == Some(0) && said.contains("Keys written: 5."), "{said}{wrong}");
+
+        let spec = json!({"clusterRef": {"name": "main"}, "from": {"scheduleRef": {"name": "main"}}, "givesUp": first});
+        let object = EtcdRestore::new("newest", serde_json::from_value(spec).unwrap());
+        let restores = story.api::<EtcdRestore>();
+        restores.create(&PostParams::default(), &object).await.unwrap();
+        let said = eventually("the EtcdRestore has ended", async || {
+            let status = restores.get("newest").await.unwrap().status?;
+            status.phase?.is_over().then_some(status.summary?)
+        })
+        .await;
+        assert!(said.starts_with("RestoreDone"), "{said}");
+        assert_eq!(count("order-").await, 5);
+
+        let second = story.healthy().await.cluster_id.unwrap();
+        is_followed(&second).await;
+        story.write("late-", 3).await;
+        let diff = ["diff", "main", "--at=latest", "--prefix=", "-n", &story.namespace];
+        eventually("the store has these keys", async || (quorate(&diff).0 == Some(0)).then_some(())).await;
+        let clusters = story.api::<EtcdCluster>();
+        clusters.delete("main", &kube::api::DeleteParams::foreground()).await.unwrap();
+        eventually("main is gone", async || clusters.get_opt("main").await.unwrap().is_none().then_some(()))
+            .await;
+        let from = json!({"store": {"claimName": "main-backups"}});
+        story.create(json!({"replicas": 1, "storage": {"existingVolumes": "Ignore"}, "startFrom": from})).await;
+        assert_eq!((count("order-").await, count("late-").await), (5, 3));
     })
     .await;
 }

@@ -29,7 +29,9 @@ mod moments;
 mod program;
 mod real_etcd;
 mod recoveries;
+mod restore_defaults;
 mod restores;
+mod save_defaults;
 mod snapshots;
 #[path = "../shared/store_files.rs"]
 mod store_files;

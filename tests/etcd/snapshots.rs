@@ -115,7 +115,9 @@ async fn a_rebuilt_database_is_as_large_as_its_live_data_and_must_fit_the_member
     assert_eq!(std::fs::read_to_string(file.with_extension("db.json")).unwrap(), r#"{"bump":1000002999}"#);
     etcd.restore(file.to_str().unwrap(), &RAISED).await;
     etcd.put("/after", "").await;
-    let (_, output) = fetch(store.path(), &file, &[]);
+    let mut files = std::fs::read_dir(&store).unwrap().map(|file| file.unwrap().path());
+    let snapshot = files.find(|path| path.extension().is_some_and(|ending| ending == "db")).unwrap();
+    let (_, output) = fetch(&snapshot, &file, &[]);
     assert!(output.contains("4000 later revisions are kept"), "{output}");
 }
 

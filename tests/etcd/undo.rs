@@ -22,13 +22,13 @@ use crate::program::quorate;
 use crate::restores::apiserver;
 
 /// Runs a command on the etcd, and on the store if there is one.
-fn run(command: &str, etcd: &Etcd, store: Option<&Path>) -> (Option<i32>, String) {
+pub(crate) fn run(command: &str, etcd: &Etcd, store: Option<&Path>) -> (Option<i32>, String) {
     let (endpoints, from) =
         (format!("--endpoints={}", urls(etcd)), store.map(|store| format!("--from={}", store.display())));
     quorate(&command.split(' ').chain([endpoints.as_str()]).chain(from.as_deref()).collect::<Vec<_>>())
 }
 
-fn succeeds(command: &str, etcd: &Etcd, store: Option<&Path>) -> String {
+pub(crate) fn succeeds(command: &str, etcd: &Etcd, store: Option<&Path>) -> String {
     let (code, output) = run(command, etcd, store);
     assert_eq!(code, Some(0), "{command}: {output}");
     output
@@ -41,24 +41,24 @@ async fn values(etcd: &Etcd, prefix: &str) -> BTreeMap<Vec<u8>, Vec<u8>> {
 }
 
 /// All keys below /app/, as `name=value`.
-async fn listed(etcd: &Etcd) -> String {
+pub(crate) async fn listed(etcd: &Etcd) -> String {
     let pair =
         |(key, value): (Vec<u8>, Vec<u8>)| format!("{}={}", key[5..].escape_ascii(), value.escape_ascii());
     values(etcd, "/app/").await.into_iter().map(pair).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the revision of the deletion.
-async fn delete(etcd: &Etcd, prefix: &str) -> i64 {
+pub(crate) async fn delete(etcd: &Etcd, prefix: &str) -> i64 {
     let deleted = etcd.client().await.delete(prefix, Some(DeleteOptions::new().with_prefix())).await.unwrap();
     deleted.header().unwrap().revision()
 }
 
-async fn compact(etcd: &Etcd) {
+pub(crate) async fn compact(etcd: &Etcd) {
     let physical = Some(CompactionOptions::new().with_physical());
     etcd.client().await.compact(etcd.head().await, physical).await.unwrap();
 }
 
-async fn has_stored(store: &Path, revision: i64) {
+pub(crate) async fn has_stored(store: &Path, revision: i64) {
     let has_it = |file: std::fs::DirEntry| {
         let name = file.file_name().to_string_lossy().into_owned();
         name.ends_with(".log")
@@ -92,10 +92,13 @@ async fn the_last_deletion_is_undone_without_a_backup_and_later_writes_stay() {
              2 deleted, to restore:\n  /app/order\n  /app/price\n\
              1 changed, left alone (--overwrite reverts them):\n  /app/stock\n\
              1 deleted with their leases, not restored.\n\
-             The deletion before it: 1 key at revision {intended}. To undo both, add --revision={}.\n\
-             Nothing was written. To write, repeat the command with --yes.\n",
+             The deletion before it: 1 key at revision {intended}. To undo both, add --undo --revision={}.\n\
+             Nothing was written. To write these keys, run:\n  \
+             quorate restore-keys --endpoints='{}' --prefix=/app/ --undo --revision={0} --until={} --yes\n",
             accident - 1,
-            intended - 1
+            intended - 1,
+            urls(&etcd),
+            etcd.head().await
         );
         assert_eq!((preview, listed(&etcd).await), (expected, "stock=later".to_owned()));
         for _ in 0..2 {
@@ -181,30 +184,36 @@ async fn a_store_that_cannot_be_read_does_not_hinder_etcds_own_history() {
 }
 
 #[tokio::test]
-async fn the_newest_snapshot_warns_of_outdated_values_and_its_advice_gives_the_last_ones() {
+async fn the_listing_of_a_backup_tells_of_later_values_and_its_advice_gives_them() {
     let (etcd, store) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     let store = store.path();
-    etcd.put("/app/price", "old").await;
+    let saved = etcd.put("/app/price", "old").await;
     assert_eq!(save(&etcd, store).0, Some(0));
-    delete(&etcd, "/app/").await;
-    let current = succeeds("restore-keys --prefix=/app/ --yes", &etcd, Some(store));
-    assert!(!current.contains("Warning"), "{current}");
-
+    let listing = format!("restore-keys --prefix=/app/ --revision={saved}");
     etcd.put("/app/price", "new").await;
-    etcd.put("/app/order", "1").await;
+    let newer = etcd.put("/app/order", "1").await;
     delete(&etcd, "/app/").await;
-    let outdated = succeeds("restore-keys --prefix=/app/ --yes", &etcd, Some(store));
-    assert!(outdated.contains("Warning: 2 deleted keys were written after this snapshot"), "{outdated}");
-    assert!(outdated.contains("repeat the command with --undo --overwrite"), "{outdated}");
-    assert_eq!(listed(&etcd).await, "price=old");
-    succeeds("restore-keys --prefix=/app/ --yes --undo --overwrite", &etcd, Some(store));
+    let outdated = succeeds(&listing, &etcd, Some(store));
+    assert!(outdated.contains("2 deleted keys were written after this revision"), "{outdated}");
+    assert!(outdated.contains("use --undo: without a state"), "{outdated}");
+    let (code, lacking) = run(&format!("restore-keys --prefix=/app/ --revision={newer}"), &etcd, Some(store));
+    assert!(code == Some(2) && lacking.contains("add --undo"), "{lacking}");
+    succeeds(&format!("{listing} --undo --yes"), &etcd, Some(store));
+    assert_eq!(listed(&etcd).await, "price=new");
+    succeeds("restore-keys --prefix=/app/ --undo --yes", &etcd, Some(store));
     assert_eq!(listed(&etcd).await, "order=1 price=new");
 
+    let saved = etcd.head().await;
+    let current = TempDir::new().unwrap();
+    assert_eq!(save(&etcd, current.path()).0, Some(0));
     delete(&etcd, "/app/").await;
+    let quiet =
+        succeeds(&format!("restore-keys --prefix=/app/ --revision={saved}"), &etcd, Some(current.path()));
+    assert!(!quiet.contains("written after"), "{quiet}");
     compact(&etcd).await;
-    let unknown = succeeds("restore-keys --prefix=/app/", &etcd, Some(store));
+    let unknown = succeeds(&listing, &etcd, Some(store));
     assert!(
-        unknown.contains("may have been written after this snapshot") && !unknown.contains("--undo"),
+        unknown.contains("may have been written after this revision") && !unknown.contains("--undo"),
         "{unknown}"
     );
 }

@@ -43,7 +43,7 @@ async fn a_short_listing_gives_the_same_states_windows_and_deletions_as_a_whole_
     let (files, backups, last, seconds) = long_store(&mut random).await;
     let (store, whole) = files.catalog().await;
     let place = Location { store: store.clone(), name: None, progress: |_| Box::new(|_, _| ()) };
-    let mut requests = vec![asking(Target::Backup), asking(Target::Latest)];
+    let mut requests = Vec::from([Target::Backup, Target::Latest, Target::Newest].map(asking));
     for _ in 0..15 {
         let revision = Target::Revision(random.random_range(1..last + 100));
         requests.extend([revision, Target::Time(at(random.random_range(0..seconds)))].map(asking));

@@ -406,7 +406,7 @@ impl<'a> Life<'a> {
         self.kubectl(&["delete", "ec", "main", "--cascade=foreground"]);
         self.kubectl(&["delete", "pvc", "--selector=quorate.dev/cluster=main"]);
         let (mut spec, begun) = (self.spec(), Timestamp::now());
-        spec["startFrom"] = json!({"store": self.store_spec(), "time": "latest", "orEmpty": true});
+        spec["startFrom"] = json!({"store": self.store_spec(), "orEmpty": true});
         self.story.create(spec).await;
         self.settle().await;
         self.begins_timeline(self.journal.last().state.clone(), begun).await;
