@@ -750,7 +750,7 @@ pub struct PlanStatus {
     pub overwrites: i64,
     /// Number of keys to delete.
     pub deletes: i64,
-    /// Names of the first 20 keys in the target. Those that lose a value come first. A long name is cut off.
+    /// Parent prefixes of the first keys in the target, at most 20. Those that lose a value come first. The agent's log names the keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 20))]
     pub keys: Vec<String>,

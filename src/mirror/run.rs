@@ -258,7 +258,7 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
             shared_report.read().copied_at = None;
         }
         // `Done` is not a problem, and an agent continues after it.
-        shared_report.read().stopped = (stop != Stop::Done).then(|| stop.clone());
+        shared_report.read().stopped = (stop != Stop::Done).then(|| stop.without_keys());
         if stop.is_final() || settings.mode != Mode::Follow {
             return Ok(Ended::Stopped(stop));
         }

@@ -1,4 +1,6 @@
 //! Serves `/metrics`, `/livez`, `/readyz` and `/lag`; an agent also serves `/status`.
+//!
+//! **Invariant:** the port has no authentication, so no answer names a user's key, only its parent prefix.
 
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;

@@ -6,10 +6,10 @@ use quorate_report::mirror::status::{Problem, WaitingPlan};
 use crate::client::denial::Denial;
 use crate::client::quirks::WITHOUT_QUIRKS;
 use crate::config::{Config, claims_key};
-use crate::engine::plan::{describe, describe_saving, name_keys};
+use crate::engine::plan::{describe, describe_saving, name_keys, without_keys};
 
 use crate::store::origin::Origin;
-use crate::text::shown;
+use crate::text::{hidden, shown};
 
 /// Why a mirror has stopped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -244,6 +244,24 @@ impl Stop {
             return None;
         };
         Some(plan)
+    }
+
+    /// The stop as a mirror's port may show it: with parent prefixes instead of the names of users' keys.
+    pub(crate) fn without_keys(&self) -> Self {
+        let mut stop = self.clone();
+        if let Self::Counted(plan)
+        | Self::TargetDiffers { plan, .. }
+        | Self::SourceChanged { plan, .. }
+        | Self::SourceRewound { plan, .. }
+        | Self::PruneGuard { plan, .. } = &mut stop
+        {
+            *plan = without_keys(plan);
+        } else if let Self::ValueTooLarge { key, .. } | Self::Nameless(key) = &mut stop
+            && *key != claims_key()
+        {
+            *key = hidden(key);
+        }
+        stop
     }
 
     /// The message without its [`flag_advice`](Self::flag_advice). An agent names its own remedy.

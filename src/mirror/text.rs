@@ -15,6 +15,29 @@ pub fn shown(key: &[u8]) -> String {
     text
 }
 
+/// What stands for the last part of a key that must not be named.
+const HIDDEN: &[u8] = b"...";
+
+/// The parent prefix of a key, with dots for the rest. The last part of a name may be a secret, such as a token, and anyone who
+/// reaches a mirror's port can read its messages.
+pub(crate) fn hidden(key: &[u8]) -> Vec<u8> {
+    let name = key.strip_suffix(b"/").unwrap_or(key);
+    let parent_length = name.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
+    [name.get(..parent_length).unwrap_or_default(), HIDDEN].concat()
+}
+
+/// The distinct parent prefixes of keys that are text already, in their order. See [`hidden`].
+pub(crate) fn hidden_names(names: &[impl AsRef<str>]) -> Vec<String> {
+    let mut prefixes = Vec::new();
+    for name in names {
+        let prefix = String::from_utf8_lossy(&hidden(name.as_ref().as_bytes())).into_owned();
+        if !prefixes.contains(&prefix) {
+            prefixes.push(prefix);
+        }
+    }
+    prefixes
+}
+
 /// Converts text to a key; `None` if a `%` is not followed by two hex digits.
 pub fn read(text: &str) -> Option<Vec<u8>> {
     let mut key = Vec::with_capacity(text.len());
@@ -63,6 +86,12 @@ fn invalid_text<E: serde::de::Error>(text: &str) -> E {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_parent_of_a_hidden_key_is_left() {
+        let names = ["/a/token", "/a/other", "/b/token/", "token", "/token", ""];
+        assert_eq!(hidden_names(&names), ["/a/...", "/b/...", "...", "/..."]);
+    }
 
     #[test]
     fn every_key_comes_back() {

@@ -17,7 +17,7 @@ use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
 use crate::store::checkpoint::{Checkpoint, Position};
 use crate::switchover::etcd_site::EtcdSite;
 use crate::switchover::site::{RequestError, Site};
-use crate::text::shown;
+use crate::text::{hidden, shown};
 
 /// Keys of the first page, while their size is unknown.
 const FIRST_PAGE_KEYS: usize = 256;
@@ -214,7 +214,7 @@ impl VerifyResult {
 }
 
 fn nameless_key_error(Nameless(key): Nameless) -> VerifyError {
-    VerifyError(format!("the key {} has no target name", shown(&key)))
+    VerifyError(format!("the key {} has no target name", shown(&hidden(&key))))
 }
 
 impl<'a> PairReader<'a> {

@@ -15,12 +15,9 @@ pub(super) fn format_changes(plan: &PlanStatus) -> String {
     format!("{adds} to add, {} to overwrite, {} to delete", grouped(plan.overwrites), grouped(plan.deletes))
 }
 
-/// The keys that the status names, and the number of the others.
+/// The parent prefixes of the first keys.
 pub(super) fn format_keys(plan: &PlanStatus) -> Option<String> {
-    let named = i64::try_from(plan.keys.len()).ok().filter(|named| *named > 0)?;
-    let others = plan.adds.saturating_add(plan.overwrites).saturating_add(plan.deletes) - named;
-    let names = plan.keys.join(", ");
-    Some(if others > 0 { format!("{names}, and {} more", grouped(others)) } else { names })
+    (!plan.keys.is_empty()).then(|| format!("{} (the agent's log has names)", plan.keys.join(", ")))
 }
 
 /// How a user approves a hash. An agent on a host has no `object`.

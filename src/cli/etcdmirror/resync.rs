@@ -75,7 +75,8 @@ mod tests {
     #[test]
     fn the_command_says_what_it_approves_and_what_still_waits() {
         let waiting = |hash: &str| {
-            let plan = json!({"hash": hash, "adds": 0, "overwrites": 1, "deletes": 1, "keys": ["/a", "/b"]});
+            let plan =
+                json!({"hash": hash, "adds": 0, "overwrites": 1, "deletes": 1, "keys": ["/a/...", "/b/..."]});
             let leftovers = json!({"keys": 7, "hash": "ba9876543210"});
             mirror(&json!({}), json!({"target": "north", "plan": plan, "leftovers": leftovers}))
         };
@@ -90,20 +91,20 @@ mod tests {
         ];
         expect![[r#"
             A plan waits for approval: 0 keys to add, 1 to overwrite, 1 to delete.
-            Keys: /a, /b
+            Keys: /a/..., /b/... (the agent's log has names)
             The values that it discards are saved at north. To approve it: kubectl quorate mirror resync dc --approve 0123456789ab
 
             This approves: 0 keys to add, 1 to overwrite, 1 to delete.
-            Keys: /a, /b
+            Keys: /a/..., /b/... (the agent's log has names)
             The values that it discards are saved at north.
 
             This approves: 0 keys to add, 1 to overwrite, 1 to delete.
-            Keys: /a, /b
+            Keys: /a/..., /b/... (the agent's log has names)
             The values that it discards are not saved: only your backup of north has them.
 
             Warning: the status does not show this hash, so it may approve nothing.
             A plan waits for approval: 0 keys to add, 1 to overwrite, 1 to delete.
-            Keys: /a, /b
+            Keys: /a/..., /b/... (the agent's log has names)
             The values that it discards are too large to be saved. Take a backup of north first, then: kubectl quorate mirror resync dc --approve backed-up-0123456789ab
 
             This deletes 7 keys at north that an ignore pattern has left behind.

@@ -528,11 +528,11 @@ mod tests {
     #[test]
     fn a_plan_names_its_keys_and_may_demand_a_backup() {
         let plan = |hash: &str| {
-            let keys = ["/a", "/b"];
+            let keys = ["/a/...", "/b/..."];
             shown_with("plan", json!({"hash": hash, "adds": 1, "overwrites": 2, "deletes": 2, "keys": keys}))
         };
         let saved = plan("0123456789ab");
-        assert!(saved.contains("Keys        /a, /b, and 3 more\n"), "{saved}");
+        assert!(saved.contains("Keys        /a/..., /b/... (the agent's log has names)\n"), "{saved}");
         assert!(saved.contains("are saved at north") && !saved.contains("backup"), "{saved}");
         let large = plan("backed-up-0123456789ab");
         let command = "kubectl quorate mirror resync dc --approve backed-up-0123456789ab\n";

@@ -6,13 +6,14 @@ use super::problems::refusal_problem;
 use super::run::{Agent, COMPARISON_RETRY_PAUSE};
 use super::status::Problem;
 
-use crate::client::changes::{Changes, Wanted, name_keys, read_changes};
-use crate::engine::plan::describe;
+use crate::client::changes::{Changes, Wanted, log_and_hide_keys, read_changes};
+use crate::engine::plan::{describe, without_keys};
 use crate::engine::resync::Counts;
 use crate::keyspace::{Keyspace, Side};
 use crate::run::Report;
 use crate::switchover::site::BothSides;
 use crate::switchover::steps::Compared;
+use crate::text::hidden_names;
 use crate::verify::{TargetState, VerifyResult, verify_sites};
 
 /// Deadline for the target to come so close to the source that writers can be fenced; or, if a user has stopped the
@@ -183,7 +184,7 @@ impl Comparison<'_> {
         }
         Err(refusal_problem(format!(
             "another client has changed mirrored keys of the follower since the comparison: {}",
-            changes.named_keys()
+            changes.log_and_hide_keys()
         )))
     }
 }
@@ -196,11 +197,11 @@ fn is_copied(report: &Report, last: i64) -> Result<bool, Problem> {
             return Err(refusal_problem(format!(
                 "the plan {} for the follower waits for approval, and would {}",
                 plan.hash,
-                describe(plan)
+                describe(&without_keys(plan))
             )));
         }
         if view.foreign.writes > 0 {
-            let keys = view.foreign.keys.join(", ");
+            let keys = hidden_names(&view.foreign.keys).join(", ");
             return Err(refusal_problem(format!(
                 "another client has written to mirrored keys of the follower, among them {keys}; stop it, and request a resync"
             )));
@@ -225,7 +226,7 @@ fn require_no_difference(verdict: VerifyResult) -> Result<VerifyResult, Problem>
     if missing + differing + extra == 0 {
         return Ok(verdict);
     }
-    let keys = name_keys(verdict.named.iter().map(|key| key.target.as_slice()), missing + differing + extra);
+    let keys = log_and_hide_keys(verdict.named.iter().map(|key| key.target.as_slice()));
     Err(refusal_problem(format!(
         "the follower lacks {missing} keys, has {extra} additional ones, and {differing} differ: {keys}"
     )))

@@ -165,19 +165,22 @@ fn has_certificates(credentials: &CredentialFiles) -> bool {
     credentials.authority_file.is_some() || credentials.certificate_file.is_some()
 }
 
-/// Refuses certificates for an endpoint without a scheme. It would be dialled without TLS, and get passwords in clear text.
+/// Refuses credentials for an endpoint without a scheme. It would be dialled without TLS, and get passwords in clear text.
 fn check_schemes(site: &Site, credentials: &CredentialFiles) -> Result<(), Problem> {
-    if !has_certificates(credentials) {
-        return Ok(());
-    }
     let unknown = site.endpoints.iter().find(|endpoint| is_encrypted(endpoint).is_none());
     let Some(endpoint) = unknown else { return Ok(()) };
+    let (reason, what, alternative) = if has_certificates(credentials) {
+        (ProblemReason::CertificateRefused, "certificates", "remove the certificates")
+    } else if credentials.password_file.is_some() {
+        (ProblemReason::CredentialsRefused, "a password", "with http:// to send the password in clear text")
+    } else {
+        return Ok(());
+    };
     let message = format!(
-        "the site {} has certificates, but its endpoint {endpoint} would not be encrypted; begin it with https://, or remove \
-         the certificates",
+        "the site {} has {what}, but its endpoint {endpoint} would not be encrypted; begin it with https://, or {alternative}",
         site.name
     );
-    Err(new_problem(ProblemReason::CertificateRefused, message))
+    Err(new_problem(reason, message))
 }
 
 /// Endpoints with `http://` whose site has certificates, which are not used for them.
@@ -369,6 +372,16 @@ mod tests {
         assert!(writers(&config, "a").unwrap_err().message.contains("endpoint a:2 would not be encrypted"));
         config.sites[0].credentials.authority_file = Some("ca".to_owned());
         assert_eq!(run_request(&config, false).unwrap_err().reason, ProblemReason::CertificateRefused);
+    }
+
+    #[test]
+    fn an_endpoint_without_a_scheme_is_refused_beside_a_password() {
+        let mut config = config(r#", "active": "a""#);
+        config.sites[1].credentials.user_file = Some("user".to_owned());
+        config.sites[1].credentials.password_file = Some("password".to_owned());
+        assert!(run_request(&config, false).is_ok());
+        config.sites[1].endpoints.push("b:2".to_owned());
+        assert_eq!(run_request(&config, false).unwrap_err().reason, ProblemReason::CredentialsRefused);
     }
 
     #[test]

@@ -23,7 +23,7 @@ use crate::switchover::leases::listing::{list_ids, read_lease_details};
 use crate::switchover::leases::warnings::{Renewals, warnings_about_leases};
 use crate::switchover::revisions::{HEADROOM, LARGEST_GAP, MARGIN, may_compact, spare_revisions};
 use crate::switchover::site::{BothSides, Logins};
-use crate::text::shown;
+use crate::text::{hidden, shown};
 
 /// How often readiness is checked. A check reads all users and roles, and etcd logs each request for its auth status.
 const READY_CHECK_INTERVAL: Duration = Duration::from_mins(1);
@@ -148,12 +148,14 @@ impl Agent {
         let Some((role, span)) = find_without_writer(&writable_at_active, &back?, &keyspace) else {
             return Ok(());
         };
+        // A permission may be for a single key.
+        let start = if span.start.ends_with(b"/") { span.start.clone() } else { hidden(&span.start) };
         Err(Problem {
             reason: ProblemReason::FenceRefused,
             message: format!(
                 "the role {role} writes the keys from {} on at {from}, but no user could write them at {to}, because users \
                  are not copied: create the application's user and role at {to}",
-                shown(&span.start)
+                shown(&start)
             ),
         })
     }

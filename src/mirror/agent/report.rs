@@ -15,12 +15,13 @@ use super::status::{
 };
 use crate::client::denial::Denial;
 use crate::engine::machine::{Phase, Resynced, View};
-use crate::engine::plan::{describe, describe_saving, name_keys};
+use crate::engine::plan::{describe, describe_saving, name_keys, without_keys};
 use crate::engine::resync::Counts;
 use crate::run::{Report, Trouble};
 use crate::stop::Stop;
 use crate::store::checkpoint::SiteRole;
 use crate::switchover::revisions::MARGIN;
+use crate::text::hidden_names;
 
 /// How long a side may be silent before it is reported: a leader election or a member's restart takes this long.
 const SILENCE_BEFORE_REPORT: Duration = Duration::from_secs(5);
@@ -177,7 +178,8 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
         plan: known
             .plan
             .clone()
-            .or_else(|| report.stopped.as_ref().and_then(Stop::plan).or(report.waiting_plan()).cloned()),
+            .or_else(|| report.stopped.as_ref().and_then(Stop::plan).or(report.waiting_plan()).cloned())
+            .map(|plan| without_keys(&plan)),
         sites: observed_sites(config, report, known),
         observes: known.observes.is_some(),
         withdrawn: is_read && situation.is_withdrawn(),
@@ -404,7 +406,7 @@ fn follower_name(config: &AgentConfig) -> &str {
 
 /// Some keys wait for an approval. The mirror copies all others.
 fn waiting_plan_problem(config: &AgentConfig, report: &Report) -> Option<Problem> {
-    let plan = report.waiting_plan()?;
+    let plan = &without_keys(report.waiting_plan()?);
     let follower = follower_name(config);
     let (cause, alternative) = if report.refused_edit.is_some() {
         (
@@ -453,7 +455,7 @@ fn foreign_writes_problem(config: &AgentConfig, report: &Report) -> Option<Probl
         message: format!(
             "Another client has written to mirrored keys of {}, which only this mirror may write, among them {}. {advice}.",
             target.name,
-            unrepaired.keys.join(", ")
+            hidden_names(&unrepaired.keys).join(", ")
         ),
     })
 }
@@ -643,7 +645,7 @@ mod tests {
         let stop = Stop::SourceChanged { stored: ClusterId(1), seen: ClusterId(2), plan: plan.clone() };
         let report = Report { stopped: Some(stop), ..Report::default() };
         let status = status(&config(), &report, &AgentFacts::default(), Instant::now());
-        assert_eq!(status.plan, Some(plan));
+        assert_eq!(status.plan, Some(WaitingPlan { keys: vec!["/...".to_owned()], ..plan }));
         let problem = status.problem.unwrap();
         assert_eq!(problem.reason, ProblemReason::SourceChanged);
         assert!(

@@ -14,15 +14,17 @@ use super::report::describe_approval;
 use super::run::{Agent, RECORDS_RECHECK_PAUSE, RunOutcome, SWITCHOVER_RETRY_PAUSE};
 use super::status::{Problem, ProblemReason, Switch, WaitingPlan};
 use super::withdraw::keep_writers_out;
+use crate::client::changes::log_and_hide_keys;
 use crate::config::LeasePolicy;
 use crate::engine::assembler::WatchEvent;
+use crate::engine::plan::describe;
 use crate::engine::resync::Counts;
 use crate::switchover::loss;
 use crate::switchover::lost_writes::Lost;
 use crate::switchover::returned_site::{Baseline, Plan, plan_for_approval};
 use crate::switchover::site::BothSides;
 use crate::switchover::steps::{Reversal, SwitchError, confirm_promotion, find_put_since, reverse};
-use crate::text::shown;
+use crate::text::hidden_names;
 
 /// Keys that a message names at most.
 const MAX_NAMED_KEYS: usize = 10;
@@ -131,7 +133,11 @@ impl Agent {
         let Counts { missing: adds, differing: overwrites, extra: deletes, .. } = *counts;
         let keys = first_keys(lost).into_iter().map(str::to_owned).collect();
         let plan = WaitingPlan { hash: lost.hash.clone(), adds, overwrites, deletes, keys };
-        self.state().known.plan = if is_approved { None } else { Some(plan) };
+        let waiting = if is_approved { None } else { Some(plan) };
+        let former = std::mem::replace(&mut self.state().known.plan, waiting.clone());
+        if let Some(plan) = waiting.filter(|plan| former.as_ref() != Some(plan)) {
+            tracing::warn!("the plan {} for the returned site would {}", plan.hash, describe(&plan));
+        }
         is_approved
     }
 
@@ -216,9 +222,9 @@ pub(super) fn describe_saving(plan: &Plan) -> String {
     }
 }
 
-/// The first keys of a list of lost writes, in parentheses; empty if the list has none.
+/// The parent prefixes of the first lost writes, in parentheses; empty if the list has none.
 pub(super) fn first_names(lost: &Lost) -> String {
-    let names = first_keys(lost);
+    let names = hidden_names(&first_keys(lost));
     if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) }
 }
 
@@ -256,15 +262,12 @@ pub(super) async fn describe_late_writes(
     let old = &config.active;
     match find_late_writes(pair, since).await {
         Ok(keys) if keys.is_empty() => None,
-        Ok(keys) => {
-            let named: Vec<String> = keys.iter().take(MAX_NAMED_KEYS).map(|key| shown(key)).collect();
-            Some(format!(
-                "{} keys were written at {old} after the last copy, although its writers were reported as stopped; \
+        Ok(keys) => Some(format!(
+            "{} keys were written at {old} after the last copy, although its writers were reported as stopped; \
                  the new site lacks them, and the old one keeps each until a plan is approved or the key changes: {}",
-                keys.len(),
-                named.join(", ")
-            ))
-        }
+            keys.len(),
+            log_and_hide_keys(keys.iter().map(Vec::as_slice))
+        )),
         Err(SwitchError(error)) => {
             Some(format!("cannot find out which keys were written to {old} after the last copy: {error}"))
         }

@@ -21,6 +21,7 @@ use super::progress::Step;
 use super::reversal::{describe_late_writes, reverse_after_switchover};
 use super::run::Agent;
 use super::status::Problem;
+use crate::client::changes::log_and_hide_keys;
 use crate::engine::machine::Mode;
 use crate::run::Ended;
 use crate::stop::Stop;
@@ -29,7 +30,6 @@ use crate::switchover::permissions::{Removed, Writers};
 use crate::switchover::revisions::{HEADROOM, MARGIN};
 use crate::switchover::site::BothSides;
 use crate::switchover::steps::{self, Attempt, Compared, KEPT_OUT, Promotion};
-use crate::text::shown;
 
 /// How often a promotion is tried.
 const MAX_PROMOTION_ATTEMPTS: u32 = 3;
@@ -230,7 +230,10 @@ impl<'a> Switchover<'a> {
         within_drain_limit(async {
             match self.agent.mirror(request).await {
                 Ended::Stopped(Stop::Done) => Ok(()),
-                Ended::Stopped(stop) => Err(refusal_problem(stop.to_string())),
+                Ended::Stopped(stop) => {
+                    tracing::warn!(reason = stop.reason(), "the last copy has stopped: {stop}");
+                    Err(refusal_problem(stop.without_keys().to_string()))
+                }
                 Ended::ShutDown => Err(refusal_problem("the mirror was asked to stop".to_owned())),
             }
         })
@@ -354,7 +357,7 @@ impl<'a> Switchover<'a> {
         Err(refusal_problem(format!(
             "clients still write to {}, although its writers were reported as stopped, for example {}",
             self.old.active,
-            shown(&key)
+            log_and_hide_keys(std::iter::once(key.as_slice()))
         )))
     }
 

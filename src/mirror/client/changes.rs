@@ -14,7 +14,7 @@ use crate::config::MirrorId;
 use crate::engine::assembler::WatchEvent;
 use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
 use crate::switchover::site::Site;
-use crate::text::shown;
+use crate::text::{hidden_names, shown};
 
 /// How long the changes may take to arrive.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -32,20 +32,19 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// The first of the changed keys, for a message.
-    pub(crate) fn named_keys(&self) -> String {
+    /// See [`log_and_hide_keys`].
+    pub(crate) fn log_and_hide_keys(&self) -> String {
         let keys: BTreeSet<&[u8]> = self.events.iter().map(|event| event.change.key.as_slice()).collect();
-        name_keys(keys.iter().copied(), keys.len() as u64)
+        log_and_hide_keys(keys.into_iter())
     }
 }
 
-/// The first keys of `count`, for a message.
-pub(crate) fn name_keys<'a>(keys: impl Iterator<Item = &'a [u8]>, count: u64) -> String {
+/// Writes the first keys to the log, and returns their parent prefixes for a message.
+pub(crate) fn log_and_hide_keys<'a>(keys: impl Iterator<Item = &'a [u8]>) -> String {
     let names: Vec<String> = keys.take(MAX_NAMED_KEYS).map(shown).collect();
-    match count.saturating_sub(names.len() as u64) {
-        0 => names.join(", "),
-        more => format!("{} and {more} more", names.join(", ")),
-    }
+    let prefixes = hidden_names(&names).join(", ");
+    tracing::warn!("{prefixes} stands for keys such as {}", names.join(", "));
+    prefixes
 }
 
 /// Which changes are read.

@@ -233,6 +233,11 @@ async fn log_in(access: &Access, member: &Member) -> Result<Client, RequestError
         options = options.with_tls(tls);
     }
     let Some((user, file)) = &access.user else { return dial_endpoint(endpoint, options).await };
+    // An agent also reads the sites of a file whose other settings it refuses.
+    if discover::is_encrypted(endpoint).is_none() {
+        let message = "no password is sent to an endpoint without a scheme; begin it with https://, or with http:// for clear text";
+        return Err(RequestError::new(ErrorKind::Other, message).at(endpoint));
+    }
     let name = match user {
         UserName::Literal(name) => name.clone(),
         UserName::File(file) => read_line(file).await?,

@@ -5,7 +5,7 @@ use quorate_report::mirror::status::WaitingPlan;
 use super::resync::{Counts, Differing};
 use crate::store::json::short_digest;
 use crate::store::saved::MAX_SAVED_BYTES;
-use crate::text::shown;
+use crate::text::{hidden_names, shown};
 
 /// Hex digits of a plan's hash: enough that no other plan is approved by chance, few enough to type.
 const HASH_DIGITS: usize = 12;
@@ -107,6 +107,11 @@ pub(crate) fn is_hash(request: &str) -> bool {
 /// Whether the approval of the plan with this hash saves the values that it discards.
 pub fn saves_values(hash: &str) -> bool {
     !hash.starts_with(BACKED_UP)
+}
+
+/// The plan with the parent prefixes of its keys instead of their names.
+pub(crate) fn without_keys(plan: &WaitingPlan) -> WaitingPlan {
+    WaitingPlan { keys: hidden_names(&plan.keys), ..plan.clone() }
 }
 
 /// The first keys of a plan, for a message.

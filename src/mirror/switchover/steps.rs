@@ -290,7 +290,7 @@ pub async fn confirm_promotion(new: &dyn Site) -> Result<Basis, SwitchError> {
     if !changes.events.is_empty() {
         tracing::warn!(
             "another client changed the new site just before its promotion: {}",
-            changes.named_keys()
+            changes.log_and_hide_keys()
         );
         return Ok(Basis::Unconfirmed);
     }

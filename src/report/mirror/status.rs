@@ -360,7 +360,7 @@ pub struct WaitingPlan {
     pub overwrites: u64,
     /// Keys that only the target has.
     pub deletes: u64,
-    /// Names of the first keys in the target. Those that lose a value come first.
+    /// Names of the first keys in the target. Those that lose a value come first. `/status` has only their parent prefixes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<String>,
 }

@@ -142,7 +142,7 @@ async fn foreign_writes_are_reported_and_reverted_on_request() {
         mirror(story, json!({"fence": {"mode": "Manual"}})).await;
         story.write_to("second", "k/stray-", 2).await;
         let told = until(story, "reports the foreign writes", says("ForeignWrites")).await.summary.unwrap();
-        assert!(told.contains("k/stray-0"), "{told}");
+        assert!(told.contains("k/...") && !told.contains("stray"), "{told}");
         event(story, "ForeignWrites").await;
         // The mirror goes on copying and leaves the foreign keys alone.
         story.write("k/later-", 10).await;

@@ -334,7 +334,7 @@ async fn stopped_writers_are_confirmed_for_one_switch_and_checked() {
     let refused = |status: &AgentStatus| is(ProblemReason::SwitchRefused)(status) && status.term.is_some();
     let said = until_it_says(&agent, "that a client writes", refused).await;
     let message = said.problem.unwrap().message;
-    assert!(message.contains("/k/written"), "{message}");
+    assert!(message.contains("for example /k/...") && agent.said().contains("/k/written"), "{message}");
     assert_eq!((said.active.as_deref(), said.term), (Some("a"), Some(1)));
     writer.abort();
     drop(writer.await);

@@ -70,7 +70,7 @@ async fn a_first_sync_brings_no_deleted_key_back() {
     let agent = Mirror::by_file(&file.path());
     let said = until_it_says(&agent, "that it waits", |said| said.plan.is_some()).await;
     println!("{}", said.problem.unwrap().message);
-    assert_eq!(said.plan.unwrap().keys.len(), 10);
+    assert_eq!(said.plan.map(|plan| (plan.adds, plan.keys)), Some((10, vec!["/token/...".to_owned()])));
     agent.kill();
     let refused = ended(source, target, &["--once"]).await;
     assert_eq!(refused.code, Some(10), "{}", refused.said);
@@ -106,7 +106,8 @@ async fn a_scan_leaves_other_clients_keys_until_their_plan_is_approved() {
     file.change(|config| config.ignore = vec!["/unrelated/.*".to_owned()]);
     let agent = Mirror::by_file(&file.path());
     let plan = waiting_plan(&agent).await;
-    assert_eq!(plan.keys, ["/app/orders/42", "/k/00007"]);
+    assert_eq!(plan.keys, ["/app/orders/...", "/k/..."]);
+    until("the log names the keys", async || agent.said().contains("(/app/orders/42, /k/00007)")).await;
     assert!(value(target, "/k/00008").await.is_some(), "a deleted copy needs no approval");
     source.etcd.put("/k/later", "1").await;
     level(source, target).await;
@@ -115,7 +116,8 @@ async fn a_scan_leaves_other_clients_keys_until_their_plan_is_approved() {
     target.etcd.put("/app/orders/43", "open").await;
     file.change(|config| config.requests.resync = Some(plan.hash.clone()));
     until("the first plan is done", async || value(target, "/app/orders/42").await.is_none()).await;
-    let is_next = |said: &AgentStatus| said.plan.as_ref().is_some_and(|next| next.keys == ["/app/orders/43"]);
+    let is_next =
+        |said: &AgentStatus| said.plan.as_ref().is_some_and(|next| next.keys == ["/app/orders/..."]);
     until_it_says(&agent, "what the next plan is", is_next).await;
     let lost = at_target("lost", target).said;
     println!("{lost}");
@@ -145,7 +147,7 @@ async fn a_refused_edit_leaves_the_former_keys_streaming() {
     level(source, target).await;
     file.change(|config| config.mappings.clear());
     let plan = waiting_plan(&agent).await;
-    assert_eq!((plan.adds, plan.deletes, plan.keys[0].as_str()), (10, 1, "/test/probe"));
+    assert_eq!((plan.adds, plan.deletes, plan.keys[0].as_str()), (10, 1, "/test/..."));
     source.etcd.put("/conftool/new", "1").await;
     alike(source, "/conftool/", target, "/conftool/").await;
     assert!(held(target, "/more/").await.is_empty());

@@ -725,7 +725,7 @@ async fn a_switch_that_a_foreign_key_has_refused_succeeds_after_a_resync() {
     until_it_says(&agent, "that the sites differ", is_refused).await;
     file.change(|config| config.requests.resync = Some("now".to_owned()));
     let plan = until_it_says(&agent, "its plan", |said| said.plan.is_some()).await.plan.unwrap();
-    assert_eq!(plan.keys, ["/k/foreign"]);
+    assert_eq!(plan.keys, ["/k/..."]);
     file.change(|config| config.requests.resync = Some(plan.hash));
     until_it_says(&agent, "that it has switched", follows("b")).await;
     assert!(held(&pair.target, "/k/foreign").await.is_empty());

@@ -52,7 +52,7 @@ async fn a_damaged_follower_of_a_quiet_source_is_neither_equal_nor_promoted() {
     assert_eq!(values(&pair.source).await, before);
     let message = said.problem.unwrap().message;
     println!("{message}");
-    assert!(message.contains("/k/00001"), "{message}");
+    assert!(message.contains("/k/...") && agent.said().contains("/k/00001"), "{message}");
     assert_eq!(said.active.as_deref(), Some("a"));
 }
 
@@ -73,7 +73,7 @@ async fn a_delete_at_the_follower_behind_the_fence_refuses_the_switch() {
     assert!(values(&pair.source).await.contains_key(b"/k/00001".as_slice()));
     let message = said.problem.unwrap().message;
     println!("{message}");
-    assert!(message.contains("/k/00001"), "{message}");
+    assert!(message.contains("/k/...") && agent.said().contains("/k/00001"), "{message}");
 }
 
 /// No condition of a transaction can exclude a delete between the last check of the follower and its promotion.
@@ -178,10 +178,7 @@ async fn no_switchover_loses_a_value_while_a_third_client_writes_to_the_follower
         let said = until_it_says(&agent, "what is wrong", |said| said.problem.is_some()).await;
         let message = said.problem.unwrap().message;
         let name = String::from_utf8(write.key.clone()).unwrap();
-        assert!(
-            message.contains(&name) || (is_switched && agent.said().contains(&name)),
-            "{name}: {message}"
-        );
+        until(&format!("the log names {name}: {message}"), async || agent.said().contains(&name)).await;
         assert_eq!(values(old).await, before, "{message}");
         assert_eq!(values(new).await.get(&write.key), write.value.as_ref(), "{message}");
         *outcomes.entry(if is_switched { "kept after the promotion" } else { "refused" }).or_default() += 1;

@@ -20,7 +20,7 @@ use crate::keyspace::Fate;
 use crate::store::checkpoint::{Position, Scan};
 use crate::store::json::to_json;
 use crate::store::ledger::{Approval, Covers, Halt, Ledger};
-use crate::text::shown;
+use crate::text::{hidden, shown};
 
 impl Machine {
     /// Why both sides must be compared before anything is written.
@@ -140,7 +140,8 @@ impl Machine {
             return self.start_counting(CountReason::AddedKeys);
         }
         if let Some(key) = &self.count.contradicting_key {
-            let what = format!("its key {} is not as it was copied, and was not changed since", shown(key));
+            let what =
+                format!("its key {} is not as it was copied, and was not changed since", shown(&hidden(key)));
             return self.start_counting(CountReason::Halted(Halt::SourceRewound(what)));
         }
         match (bound, &mut self.position) {

@@ -8,7 +8,7 @@ use super::{Machine, Response};
 use crate::engine::batch::Revision;
 use crate::keyspace::Fate;
 use crate::store::checkpoint::LastChange;
-use crate::text::shown;
+use crate::text::{hidden, shown};
 
 /// Limit of the revisions that are read again. Writers of the source wait while etcd reads them.
 const MAX_REPLAYED_REVISIONS: i64 = 10_000;
@@ -53,7 +53,7 @@ impl Machine {
             {
                 return Some(format!(
                     "its revision {revision} now changes {}, and did not before",
-                    shown(key)
+                    shown(&hidden(key))
                 ));
             }
             passed = if response.fragment { revision - 1 } else { revision };
