@@ -133,7 +133,11 @@ async fn saves(plan: &Plan, folder: &Path, table: &mut Table) {
         command.args(["--endpoints", &urls[0], "snapshot", "save", "theirs.db"]).current_dir(folder);
         command
     };
-    let ours = || quorate(&["save", "--endpoints", &urls.join(","), "ours.db"], folder);
+    let ours = || {
+        // A file that exists would be read first, to find out whose backup it is.
+        drop(std::fs::remove_file(folder.join("ours.db")));
+        quorate(&["save", "--endpoints", &urls.join(","), "ours.db"], folder)
+    };
     // One more before the first is not counted.
     let runs = (0..=plan.runs).map(|_| (run(theirs()), run(ours()))).collect::<Vec<_>>().split_off(1);
     table.compare(&format!("a backup of {} MiB, s", plan.mebibytes), &runs, TOOLS);

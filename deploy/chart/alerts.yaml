@@ -177,6 +177,15 @@ groups:
         annotations:
           description: 'The EtcdBackupSchedule {{ $labels.name }} in {{ $labels.namespace }} cannot delete outdated files.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdbackupretentionfailing
+      - alert: EtcdBackupStoreTooSmall
+        expr: >-
+          max by (namespace, name) (quorate_backup_store_too_small) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The volume of the EtcdBackupSchedule {{ $labels.name }} in {{ $labels.namespace }} has no space for all the backups that it keeps.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdbackupstoretoosmall
       # Kubelets know a volume by its claim only, which has the name of its cluster.
       - alert: EtcdVolumeLowSpace
         expr: >-

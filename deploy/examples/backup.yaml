@@ -1,4 +1,4 @@
-# A backup of the EtcdCluster main at once and then every hour, on a volume. The last 48 are kept: give it room for 52 databases.
+# A backup of the EtcdCluster main at once and then every hour, on a volume. The last 48 are kept, and one for each of 14 days: give it room for 64 databases.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -186,7 +186,7 @@ pub struct EtcdBackupScheduleSpec {
     #[x_kube(validation = is_a_time_zone())]
     pub time_zone: String,
     /// Number of this schedule's newest verified backups that are kept, also from before a restore. Older ones are deleted after a new
-    /// one is verified, unless another keep field keeps them. Default: 48.
+    /// one is verified, unless another keep field keeps them. On a full volume they go earlier. Default: 48.
     #[serde(default = "default_keep")]
     #[schemars(range(min = 1, max = 10000))]
     pub keep: i32,
@@ -194,9 +194,9 @@ pub struct EtcdBackupScheduleSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10000))]
     pub keep_days: Option<i32>,
-    /// Number of days (UTC) of which the last backup is kept, without the changes after it. Default: none.
+    /// Number of days (UTC) of which the last backup is kept, without the changes after it; 0 for none. Default: 14.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 10000))]
+    #[schemars(range(min = 0, max = 10000))]
     pub keep_daily: Option<i32>,
     /// Number of weeks of which the last backup is kept, without the changes after it. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -241,6 +241,9 @@ pub struct BackupStatus {
     /// When the next backup is due, or was. An hour later the schedule is Stalled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due: Option<String>,
+    /// Number of days of which a schedule keeps the last backup: spec.keepDaily, or its default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_daily: Option<i32>,
     /// With continuous: the revisions that could be restored when the last backup was made, at most the last ten ranges. Between two
     /// ranges changes are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -324,6 +327,9 @@ pub(crate) fn default_time_zone() -> String {
     "Etc/UTC".to_owned()
 }
 
+/// The days of an absent `keepDaily`. A loss that is noticed after a weekend or a holiday must still have a backup from before it.
+pub const DEFAULT_KEEP_DAILY: u16 = 14;
+
 fn default_keep() -> i32 {
     48
 }
@@ -362,15 +368,16 @@ pub struct StartFrom {
     #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9][-a-z0-9]*-[0-9]+$"))]
     pub survivor: Option<String>,
     /// File name of the backup, as quorate backup list shows it. With revision or time, the backup to which the changes are
-    /// applied. Default: the newest one.
+    /// applied; otherwise the changes after it are left out. Default: the newest one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = "^[^/]+$"))]
     pub file: Option<String>,
-    /// Revision of etcd whose state is restored, which needs continuous backups. Default: the state in the snapshot.
+    /// Revision of etcd whose state is restored, which needs continuous backups. Default: see time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub revision: Option<i64>,
-    /// Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: the state in the snapshot.
+    /// Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: latest,
+    /// unless revision or file names a state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     #[x_kube(validation = has_day_and_zone())]
@@ -389,7 +396,7 @@ pub struct StartFrom {
     /// Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub member_file: bool,
-    /// Whether the cluster starts empty if the store has no backup of it. Otherwise it gets the last state that is kept. A store that cannot be read is still an error. Default:
+    /// Whether the cluster starts empty if the store has no backup of it. A store that cannot be read is still an error. Default:
     /// false.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub or_empty: bool,
@@ -418,8 +425,8 @@ pub struct BackupStore {
     pub url: Option<String>,
     /// Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's
     /// own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the
-    /// CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to
-    /// restore them takes AGE_IDENTITY. Default: none.
+    /// CAs of the bucket's own certificate. With AGE_IDENTITY (AGE-SECRET-KEY-1…) or AGE_RECIPIENTS (age1…) backups are
+    /// encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_ref: Option<SecretRef>,
     /// Name of a PersistentVolumeClaim in this namespace, instead of a bucket. Default: none.

@@ -1,6 +1,6 @@
-//! What a database of etcd holds besides keys: leases, users, roles, whether auth is on, and alarms. No hash of etcd covers these.
+//! What a database of etcd holds besides keys: leases, members, users, roles, whether auth is on, and alarms. No hash of etcd covers these.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
 use quorate_etcd::users::MARKER;
@@ -10,6 +10,8 @@ use quorate_etcd::bolt::{Damage, Database, ReadAt};
 
 pub const LEASES: &[u8] = b"lease";
 pub(crate) const ALARMS: &[u8] = b"alarm";
+const MEMBERS: &[u8] = b"members";
+const REMOVED_MEMBERS: &[u8] = b"members_removed";
 const AUTH: &[u8] = b"auth";
 const USERS: &[u8] = b"authUsers";
 const ROLES: &[u8] = b"authRoles";
@@ -98,6 +100,8 @@ pub struct Metadata {
     /// Whether one of the alarms is CORRUPT.
     pub corrupt_alarm: bool,
     pub auth_enabled: bool,
+    /// The IDs of all present and former members. A database does not have its cluster's ID.
+    pub(crate) members: BTreeSet<Vec<u8>>,
     auth_revision: u64,
     users: BTreeMap<Vec<u8>, User>,
     roles: BTreeMap<Vec<u8>, Role>,
@@ -123,6 +127,7 @@ impl Metadata {
                 self.alarms += 1;
                 self.corrupt_alarm |= Alarm::decode(key).is_ok_and(|alarm| alarm.kind == CORRUPT);
             }
+            (MEMBERS | REMOVED_MEMBERS, _) => drop(self.members.insert(key.to_vec())),
             (USERS, _) => drop(self.users.insert(key.to_vec(), decode_record(value)?)),
             (ROLES, _) => drop(self.roles.insert(key.to_vec(), decode_record(value)?)),
             (AUTH, ENABLED) => self.auth_enabled = value == [1],

@@ -1,9 +1,9 @@
 //! Which files a schedule deletes. Pure.
 //!
 //! **Invariants:**
-//! - No file is deleted that another schedule has written or needs, that is lasting, or that is of a cluster which runs elsewhere.
+//! - No file is deleted that another schedule has written or needs, that was saved by hand, or that is of a cluster which runs elsewhere.
 //! - Only verified snapshots count towards the limits, so an unverified snapshot displaces no verified one.
-//! - A cluster that has begun empty never replaces the last backup of the one before it.
+//! - The last backup of an earlier cluster stays, unless the present one was restored from that cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,6 @@ use jiff::tz::TimeZone;
 
 use crate::catalog::Catalog;
 use crate::change_log::Piece;
-use crate::choose::REVISION_BUMP;
 use crate::series::Series;
 use crate::timeline::{Backup, SECOND, Timeline};
 
@@ -59,10 +58,7 @@ impl Retention {
             |timeline: &&Timeline| timeline.cluster == present.cluster && has_ended(timeline, present);
         let former = catalog.timelines.iter().filter(|one| one.id != present.id).filter(has_ended);
         let timelines: Vec<&Timeline> = former.chain([present]).collect();
-        // Files without a schedule in their names were written by 0.1.0, or by `backup save`.
-        let is_own = |backup: &&Backup| {
-            !backup.lasting && (backup.schedule.is_none() || backup.schedule.as_deref() == series.schedule())
-        };
+        let is_own = |backup: &&Backup| series.may_delete(backup);
         let newest_first = timelines.iter().rev().flat_map(|timeline| timeline.backups.iter().rev());
         let (proven, unproven): (Vec<&Backup>, Vec<&Backup>) =
             newest_first.filter(is_own).partition(|one| one.proven);
@@ -76,9 +72,10 @@ impl Retention {
         kept.extend(self.kept_by_tiers(&proven));
         let mut outdated = Outdated::default();
         for timeline in timelines {
-            let began_empty = present.highest() < REVISION_BUMP && timeline.id != present.id;
+            // Any other cluster of this name may only be stopped, and have no other copy of its data.
+            let lives_on = timeline.id == present.id || is_ancestor(catalog, timeline, present);
             let protected = timeline.backups.iter().rfind(|backup| is_own(backup) && backup.proven);
-            let protected = if began_empty { protected.map(|backup| backup.file.as_str()) } else { None };
+            let protected = if lives_on { None } else { protected.map(|backup| backup.file.as_str()) };
             let own = || timeline.backups.iter().filter(is_own);
             let is_outdated =
                 |backup: &&Backup| !kept.contains(backup.file.as_str()) && protected != Some(&backup.file);
@@ -98,6 +95,25 @@ impl Retention {
             }
         }
         outdated
+    }
+
+    /// Keeps everything that any schedule may keep. A backup of a week or a month is the last one of its day.
+    pub(crate) const ALL: Self =
+        Self { count: usize::MAX, since: None, days: usize::MAX, weeks: 0, months: 0 };
+
+    /// Rules for a full volume, each of which keeps less than the one before: fewer of the recent backups, down to the newest.
+    pub(crate) fn with_fewer_recent(self, catalog: &Catalog, series: &Series) -> impl Iterator<Item = Self> {
+        let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups);
+        let own = backups.filter(|backup| series.may_delete(backup) && backup.proven);
+        let since =
+            self.since.map_or(0, |since| own.clone().filter(|backup| backup.made >= since).count() + 1);
+        let recent = self.count.max(since).min(own.count());
+        (1..=recent).rev().map(move |count| Self { count, since: None, ..self })
+    }
+
+    /// The rules after those of [`Self::with_fewer_recent`]: fewer daily backups. Weekly and monthly ones stay.
+    pub(crate) fn with_fewer_days(self) -> impl Iterator<Item = Self> {
+        (0..self.days).rev().map(move |days| Self { count: 1, since: None, days, ..self })
     }
 
     fn kept_by_tiers<'a>(&self, newest_first: &[&'a Backup]) -> Vec<&'a str> {
@@ -126,6 +142,17 @@ fn has_ended(timeline: &Timeline, present: &Timeline) -> bool {
     let interval = timeline.longest_interval().unwrap_or(ASSUMED_INTERVAL_MILLIS);
     let is_elsewhere = timeline.namespace().zip(present.namespace()).is_some_and(|(one, other)| one != other);
     !is_elsewhere && Some(last_seen) <= present.began() && present.last_seen() - last_seen > 2 * interval
+}
+
+/// Whether the cluster of `present` was restored from that of `timeline`, directly or through others.
+fn is_ancestor(catalog: &Catalog, timeline: &Timeline, present: &Timeline) -> bool {
+    let parent_of = |child: &&Timeline| {
+        let id = &child.parent()?.cluster_id;
+        catalog.timelines.iter().find(|one| one.id == *id && one.cluster == child.cluster)
+    };
+    // The manifests may form a circle.
+    let mut line = std::iter::successors(Some(present), parent_of).take(catalog.timelines.len());
+    line.any(|one| one.id == timeline.id)
 }
 
 /// The change files of a timeline that no schedule needs, and the lowest revision of `bases`: this schedule needs the changes after it.

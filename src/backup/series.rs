@@ -2,7 +2,9 @@
 
 use jiff::Timestamp;
 use quorate_etcd::ClusterId;
-use quorate_report::backup::name::{BY, COMPRESSED, END, LASTING, TIME, UNPROVEN};
+use quorate_report::backup::name::{BY, COMPRESSED, END, LASTING, UNPROVEN, precise_stamp};
+
+use crate::timeline::Backup;
 
 /// The snapshots of one cluster. By their names they are in the order of time.
 #[derive(Clone, Debug)]
@@ -36,6 +38,11 @@ impl Series {
         self.schedule.as_deref()
     }
 
+    /// Whether the retention of this series covers a backup.
+    pub(crate) fn may_delete(&self, backup: &Backup) -> bool {
+        !backup.lasting && backup.schedule == self.schedule
+    }
+
     /// The part of a name that names the schedule, `.by-SCHEDULE`; empty without a schedule.
     pub(crate) fn by(&self) -> String {
         self.schedule.as_ref().map_or_default(|schedule| format!("{BY}{schedule}"))
@@ -51,7 +58,7 @@ impl Series {
         let unproven = if proven { "" } else { UNPROVEN };
         let lasting = if lasting { LASTING } else { "" };
         let compressed = if self.compressed { COMPRESSED } else { "" };
-        format!("{}-{}{}{lasting}{unproven}{END}{compressed}", self.begin, now.strftime(TIME), self.by())
+        format!("{}-{}{}{lasting}{unproven}{END}{compressed}", self.begin, precise_stamp(now), self.by())
     }
 }
 
@@ -79,5 +86,20 @@ mod tests {
             parse(&name),
             Some(Name { proven: false, lasting: true, schedule: Some("x_unproven"), ..plain })
         );
+    }
+
+    #[test]
+    fn snapshots_of_one_second_have_different_names_in_their_order() {
+        let series = Series::new("a.by-b", ClusterId(7));
+        let name = |micros: i64| {
+            series.next(Timestamp::from_microsecond(1_790_000_000_000_000 + micros).unwrap(), true, false)
+        };
+        let names = [5, 120_000, 123_000].map(name);
+        assert_eq!(names[1], "a.by-b-7-20260921T141320.120000Z.db");
+        assert!(names.is_sorted_by(|one, next| one < next));
+        for name in &names {
+            let parsed = parse(name).unwrap();
+            assert_eq!((parsed.cluster, parsed.made()), ("a.by-b-7", Some(1_790_000_000_000)));
+        }
     }
 }

@@ -178,9 +178,10 @@ impl Timeline {
         backups.chain(notes).chain(self.pieces.iter().map(|piece| piece.begins)).max().unwrap_or_default()
     }
 
-    /// The longest time between two consecutive backups, if there are two.
+    /// The longest time between two consecutive backups that were not saved by hand, if there are two.
     pub(crate) fn longest_interval(&self) -> Option<i64> {
-        self.backups.iter().zip(self.backups.iter().skip(1)).map(|(one, next)| next.made - one.made).max()
+        let regular = || self.backups.iter().filter(|backup| !backup.lasting);
+        regular().zip(regular().skip(1)).map(|(one, next)| next.made - one.made).max()
     }
 
     /// The highest revision that the timeline's cluster is known to have had.

@@ -69,9 +69,9 @@ impl Story {
         .await
     }
 
-    async fn backup_after(&self, earlier: &BackupMade) {
-        let is_made = async || (self.ready_backup().await != *earlier).then_some(());
-        eventually("another backup is made", is_made).await;
+    async fn backup_after(&self, earlier: &BackupMade) -> BackupMade {
+        let is_made = async || Some(self.ready_backup().await).filter(|last| last != earlier);
+        eventually("another backup is made", is_made).await
     }
 
     fn run_kubectl(&self, command: &str) -> String {
@@ -220,14 +220,16 @@ async fn a_small_volume_is_reported_with_the_number_that_fits() {
         }
         story.create_claim("store", "128Mi").await;
         story.create_schedule("store", json!({})).await;
-        story.schedule_says("StoreTooSmall", "True", "set spec.keep to 1.").await;
+        story.schedule_says("StoreTooSmall", "True", "set spec.keep to 1 and spec.keepDaily to 1.").await;
+        assert_eq!(story.schedule_status().await.keep_daily, Some(14));
         assert!(story.run_quorate("status main").contains("can keep 1 backup"));
-        story.run_quorate("backup now main");
-        let second = story.ready_backup().await;
+        let first = story.ready_backup().await;
         story.edit_schedule(json!({"schedule": "* * * * *"})).await;
-        story.schedule_says("Stalled", "True", "set keep to 1").await;
-        story.edit_schedule(json!({"keep": 1, "schedule": YEARLY})).await;
-        story.backup_after(&second).await;
+        let second = story.backup_after(&first).await;
+        let third = story.backup_after(&second).await;
+        assert!(!story.volume("store").await.join(&first.file).exists(), "the full volume has made room");
+        story.edit_schedule(json!({"keep": 1, "keepDaily": 1})).await;
+        story.backup_after(&third).await;
         assert!(story.schedule_status().await.conditions.iter().all(|one| one.type_ != "StoreTooSmall"));
     })
     .await;
@@ -243,12 +245,12 @@ async fn the_plan_of_a_restore_counts_what_it_discards_and_latest_has_the_last_w
         story.write("early-", 300).await;
         story.schedule_says("ChangesKept", "True", "").await;
         story.write("late-", 5).await;
-        let plan = story.run_quorate("restore main --at=latest");
+        let plan = story.run_quorate("restore main");
         assert!(
             plan.contains("Revision 306, ") && plan.contains("Discards  only writes from now on"),
             "{plan}"
         );
-        let plan = story.run_quorate("restore main");
+        let plan = story.run_quorate("restore main --revision=1");
         assert!(
             plan.contains("Discards  305 revisions and all later writes: etcd is at revision 306"),
             "{plan}"

@@ -36,6 +36,11 @@ pub(crate) fn save(etcd: &Etcd, file: &Path) -> (Option<i32>, String) {
     quorate(&["backup", "save", file.to_str().unwrap(), "--endpoints", &urls(etcd)])
 }
 
+/// Saves a backup that retention may delete.
+fn save_regular(etcd: &Etcd, directory: &Path) -> (Option<i32>, String) {
+    quorate(&["backup", "save", directory.to_str().unwrap(), "--keep=1", "--endpoints", &urls(etcd)])
+}
+
 /// Keys that were changed, deleted and made again, with and without leases, and a compaction in between.
 pub(crate) async fn fill(etcd: &Etcd) {
     let mut client = etcd.client().await;
@@ -311,7 +316,7 @@ async fn a_killed_backup_leaves_all_others_whole() {
     let place = folder.path().to_str().unwrap();
     let command = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-        command.args(["backup", "save", place, "--keep", "2", "--endpoints", &urls(&etcd)]);
+        command.args(["backup", "save", place, "--keep=2", "--keep-daily=0", "--endpoints", &urls(&etcd)]);
         command.stdout(Stdio::null()).stderr(Stdio::null());
         command
     };
@@ -371,11 +376,9 @@ async fn a_lasting_backup_outlives_the_regular_ones() {
     let (etcd, folder) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     etcd.put("/a", "1").await;
     let (place, urls) = (folder.path().to_str().unwrap(), urls(&etcd));
-    for flags in [&["--lasting"][..], &["--keep", "1"], &["--keep", "1"]] {
+    for flags in [&["--lasting"][..], &["--keep-daily=0"], &["--keep-daily=0"]] {
         let (code, said) = quorate(&[&["backup", "save", place, "--endpoints", &urls], flags].concat());
         assert_eq!(code, Some(0), "{said}");
-        // Their names have whole seconds.
-        tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
     }
     let (_, said) = quorate(&["backup", "list", place]);
     assert_eq!(said.matches(".db").count(), 2, "{said}");
@@ -434,7 +437,10 @@ async fn a_bucket_is_used_like_a_folder() {
     let google = [("GOOGLE_SKIP_SIGNATURE", "true"), ("GOOGLE_BASE_URL", &google)];
     for (settings, place) in [(&s3[..], "s3://backups/etcd"), (&google[..], "gs://backups/google")] {
         let save = |place: &str| {
-            with_credentials(settings, &["backup", "save", place, "--keep", "1", "--endpoints", &urls])
+            with_credentials(
+                settings,
+                &["backup", "save", place, "--keep=1", "--keep-daily=0", "--endpoints", &urls],
+            )
         };
         let (code, said) = save(place);
         assert!(code == Some(0) && said.contains(&format!("{place}/etcd-")), "{said}");
@@ -442,12 +448,13 @@ async fn a_bucket_is_used_like_a_folder() {
         let (code, said) = save(&format!("{place}/"));
         assert!(code == Some(0) && said.contains(".db: deleted."), "{said}");
         let (code, said) = with_credentials(settings, &["backup", "list", place]);
-        assert!(code == Some(0) && said.lines().count() == 2 && said.contains("  yes "), "{said}");
+        assert!(code == Some(0) && said.lines().count() == 2 && said.contains("  alone "), "{said}");
         let (code, said) = with_credentials(settings, &["backup", "check", place]);
         assert!(code == Some(0) && said.contains(".db: whole. Revision "), "{said}");
         let before = etcd.held("/app/").await.len();
         etcd.ctl(&["del", "--prefix", "/app/"]).unwrap();
-        let from = ["restore-keys", "--from", place, "--prefix", "/app/", "--yes", "--endpoints", &urls];
+        let from =
+            ["restore-keys", "--from", place, "--at=latest", "--prefix=/app/", "--yes", "--endpoints", &urls];
         let (code, said) = with_credentials(settings, &from);
         let restored = etcd.held("/app/").await.len();
         assert!(code == Some(0) && said.contains(&format!("Keys written: {restored}.")), "{said}");
@@ -487,9 +494,7 @@ async fn a_bucket_that_refuses_is_quoted_and_keeps_its_backups() {
     let (etcd, root) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
     let folder = root.path().join("backups");
     std::fs::create_dir(&folder).unwrap();
-    assert_eq!(save(&etcd, &folder).0, Some(0));
-    // Names have whole seconds.
-    tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
+    assert_eq!(save_regular(&etcd, &folder).0, Some(0));
     // A bucket that only refuses deletes gets the new backup.
     for (allowed, words, tried, exit, backups) in [
         ("", "The provided token has expired", "could not write", 2, 1),
@@ -506,7 +511,8 @@ async fn a_bucket_that_refuses_is_quoted_and_keeps_its_backups() {
             (http::StatusCode::FORBIDDEN, error).into_response()
         };
         let url = serve(buckets(root.path(), Some("secret")).layer(from_fn(refuse))).await;
-        let save = ["backup", "save", "s3://backups", "--keep", "1", "--endpoints", &urls(&etcd)];
+        let save =
+            ["backup", "save", "s3://backups", "--keep=1", "--keep-daily=0", "--endpoints", &urls(&etcd)];
         let (code, said) = with_credentials(&s3_settings(&url), &save);
         assert!(code == Some(exit) && said.contains(tried) && said.contains(words), "{said}");
         let (_, said) = quorate(&["backup", "check", folder.to_str().unwrap()]);
@@ -517,10 +523,10 @@ async fn a_bucket_that_refuses_is_quoted_and_keeps_its_backups() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_that_is_killed_after_any_request_leaves_a_whole_one_in_the_bucket() {
     let (etcd, first) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
-    assert_eq!(save(&etcd, first.path()).0, Some(0));
+    assert_eq!(save_regular(&etcd, first.path()).0, Some(0));
     // More than one part of an upload.
     etcd.fill("/large/", 900, 10_000).await;
-    // Names have whole seconds.
+    // A backup in the same second would wait for the next.
     tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
     let mut left = Vec::new();
     for last in 1..50 {
@@ -545,7 +551,15 @@ async fn a_backup_that_is_killed_after_any_request_leaves_a_whole_one_in_the_buc
         };
         let url = serve(buckets(root.path(), Some("secret")).layer(from_fn(hold))).await;
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-        command.args(["backup", "save", "s3://backups", "--keep", "1", "--endpoints", &urls(&etcd)]);
+        command.args([
+            "backup",
+            "save",
+            "s3://backups",
+            "--keep=1",
+            "--keep-daily=0",
+            "--endpoints",
+            &urls(&etcd),
+        ]);
         command.env_clear().envs(s3_settings(&url)).env("TMPDIR", root.path());
         let mut worker = Running::start(command.stdout(Stdio::null()));
         let is_held = || done.load(Ordering::Relaxed) >= last;

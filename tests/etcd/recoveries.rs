@@ -50,12 +50,11 @@ async fn an_archived_backup_blocks_only_what_it_could_change() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_schedule_reports_keys_that_do_not_match_and_a_second_writer() {
-    const OTHER: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
+async fn a_schedule_reports_a_second_writer() {
     let (live, other) = (Etcd::start(Settings::of("3.6")).await, Etcd::start(Settings::of("3.6")).await);
     let (store, report) = (TempDir::new().unwrap(), tempfile::NamedTempFile::new().unwrap());
-    let save = async |etcd: &Etcd, namespace: &str, recipient: &str| {
-        // Names have whole seconds.
+    let save = async |etcd: &Etcd, namespace: &str| {
+        // Times are compared in whole seconds.
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
         let (store, file) = (store.path().to_str().unwrap(), report.path().to_str().unwrap());
         let arguments = [
@@ -71,22 +70,19 @@ async fn a_schedule_reports_keys_that_do_not_match_and_a_second_writer() {
             &urls(etcd),
         ];
         let (code, output) =
-            with_credentials(&[("AGE_RECIPIENTS", recipient), ("AGE_IDENTITY", SECRET)], &arguments);
+            with_credentials(&[("AGE_RECIPIENTS", PUBLIC), ("AGE_IDENTITY", SECRET)], &arguments);
         assert_eq!(code, Some(0), "{output}");
         serde_json::from_slice::<Manifest>(&std::fs::read(file).unwrap())
             .unwrap()
             .not_recoverable
             .unwrap_or_default()
     };
-    assert!(save(&live, "live", OTHER).await.starts_with("no key of AGE_IDENTITY belongs"));
-    assert_eq!(save(&live, "live", PUBLIC).await, "");
-    save(&other, "rehearsal", PUBLIC).await;
-    assert!(
-        save(&live, "live", PUBLIC).await.contains("in the namespace rehearsal, writes to the same place")
-    );
-    assert_eq!(save(&live, "live", PUBLIC).await, "", "it has ended");
+    assert_eq!(save(&live, "live").await, "");
+    save(&other, "rehearsal").await;
+    assert!(save(&live, "live").await.contains("in the namespace rehearsal, writes to the same place"));
+    assert_eq!(save(&live, "live").await, "", "it has ended");
     // The same namespace of another Kubernetes.
-    save(&other, "live", PUBLIC).await;
-    save(&live, "live", PUBLIC).await;
-    assert!(save(&live, "live", PUBLIC).await.starts_with("a new cluster could not choose"));
+    save(&other, "live").await;
+    save(&live, "live").await;
+    assert!(save(&live, "live").await.starts_with("a new cluster could not choose"));
 }

@@ -85,7 +85,7 @@ async fn a_bucket_with_object_lock_and_without_bulk_deletes_takes_backups_and_a_
     for _ in 0..2 {
         let (code, output) = with_credentials(
             &settings,
-            &["backup", "save", "s3://backups", "--keep=1", "--endpoints", &urls(&etcd)],
+            &["backup", "save", "s3://backups", "--keep=1", "--keep-daily=0", "--endpoints", &urls(&etcd)],
         );
         assert_eq!((code, files(&root, "Z.db").len()), (Some(0), 1), "{output}");
     }

@@ -26,6 +26,21 @@ tests:
             exp_annotations:
               description: The EtcdBackupSchedule main in a does not keep the last changes.
               runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdbackupchangeslagging
+  - name: a volume that stays too small alerts although its schedule is ready
+    interval: 1m
+    input_series:
+      - {series: 'quorate_backup_ready{namespace="a", name="main"}', values: 1x40}
+      - {series: 'quorate_backup_store_too_small{namespace="a", name="main"}', values: 0x5 1x35}
+      - {series: 'quorate_backup_store_too_small{namespace="a", name="expanded"}', values: 1x10 0x30}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: EtcdBackupStoreTooSmall, exp_alerts: []}
+      - eval_time: 30m
+        alertname: EtcdBackupStoreTooSmall
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: a, name: main}
+            exp_annotations:
+              description: The volume of the EtcdBackupSchedule main in a has no space for all the backups that it keeps.
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdbackupstoretoosmall
   - name: a cluster that serves alerts by the age of what can be restored, unless its schedule is on time
     interval: 1m
     input_series:

@@ -82,6 +82,7 @@ pub(crate) fn all() -> Metrics {
             due: Some(2),
             changes_kept: Some(true),
             retention_failed: false,
+            store_too_small: false,
         },
     );
     metrics

@@ -5,7 +5,7 @@ use quorate_backup::catalog::Catalog;
 use quorate_backup::change_log::{LogEntry, Piece, text};
 use quorate_backup::choose::{
     Choice, REVISION_BUMP as BUMP, Refusal, Request, Target, choose_state, first_revision, highest_revision,
-    passed_over,
+    passed_over, time_of_state,
 };
 use quorate_backup::recovery_chain::Missing;
 use quorate_backup::retention::Retention;
@@ -13,7 +13,7 @@ use quorate_backup::series::Series;
 use quorate_backup::store::Store;
 use quorate_backup::watch_note::WatchNote;
 use quorate_etcd::ClusterId;
-use quorate_report::backup::manifest::{Manifest, beside};
+use quorate_report::backup::manifest::{Manifest, Parent, beside};
 use serde_json::json;
 
 use crate::store_files::{Files, at};
@@ -202,6 +202,48 @@ async fn the_last_state_of_a_follower_that_has_not_caught_up_is_not_called_recen
     files.write(&WatchNote::name(&main(1)), json!(note).to_string());
     let latest = files.choose(&asking(Target::Latest)).await.unwrap();
     assert_eq!((latest.revision, latest.time), (Some(4), Some(at(100))));
+    // Its changes are from after that time.
+    assert_eq!(time_of_state(&files.catalog().await.0, &latest).await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn the_time_of_the_newest_state_is_not_before_its_last_write() {
+    let files = Files::new();
+    let time = async || {
+        let newest = files.choose(&asking(Target::Newest)).await.unwrap();
+        (newest.revision, time_of_state(&files.catalog().await.0, &newest).await.unwrap())
+    };
+    files.backup(&main(1), 0, 1);
+    assert_eq!(time().await, (None, Some(at(0) + 500)));
+    files.changes(&main(1), 10, 2..=8, None);
+    assert_eq!(time().await, (Some(8), Some(at(16))));
+    files.note(&main(1), 100, 8);
+    assert_eq!(time().await, (Some(8), Some(at(100))));
+}
+
+#[tokio::test]
+async fn a_snapshot_of_another_tool_may_be_the_newest_state() {
+    let files = Files::new();
+    let own = files.backup(&main(1), 0, 5);
+    files.write("other.db", "");
+    assert!(matches!(files.choose(&asking(Target::Newest)).await, Err(Refusal::SeveralFiles(_))));
+    assert_eq!(files.choose(&asking(Target::Latest)).await.unwrap().file, own);
+}
+
+#[tokio::test]
+async fn an_unverified_snapshot_from_under_the_alarm_is_restored_only_by_its_name() {
+    let files = Files::new();
+    let under_alarm = |second, revision, proven| {
+        let file = files.backup_as(&main(1), second, revision, (proven, false));
+        files.edit(&file, |manifest| manifest.corrupt_alarm = Some(true));
+        file
+    };
+    let verified = under_alarm(0, 5, true);
+    assert_eq!(files.choose(&asking(Target::Newest)).await.unwrap().file, verified);
+    let doubtful = under_alarm(100, 9, false);
+    assert!(matches!(files.choose(&asking(Target::Newest)).await, Err(Refusal::UnderAlarm(_))));
+    let named = Request { file: Some(doubtful.clone()), ..Request::default() };
+    assert_eq!(files.choose(&named).await.unwrap().file, doubtful);
 }
 
 #[tokio::test]
@@ -262,7 +304,7 @@ async fn a_snapshot_from_a_tie_is_restored_only_by_its_name() {
     let files = Files::new();
     let earlier = files.backup(&main(0xa), 0, 5);
     let disputed = files.backup_in_a_tie(&main(0xa), 100, 9);
-    for target in [Target::Backup, Target::Latest, Target::Revision(9)] {
+    for target in [Target::Backup, Target::Latest, Target::Newest, Target::Revision(9)] {
         let refusal = files.choose(&asking(target)).await.unwrap_err();
         assert!(matches!(&refusal, Refusal::Tie(file) if *file == disputed), "{target:?}: {refusal}");
     }
@@ -272,7 +314,7 @@ async fn a_snapshot_from_a_tie_is_restored_only_by_its_name() {
     }
     // The member that was kept had fewer revisions.
     let new = files.backup(&main(0xa), 200, 7);
-    for target in [Target::Backup, Target::Latest] {
+    for target in [Target::Backup, Target::Latest, Target::Newest] {
         assert_eq!(files.choose(&asking(target)).await.unwrap().file, new);
     }
 }
@@ -322,13 +364,15 @@ async fn a_schedule_deletes_only_its_own_backups_and_the_changes_that_nobody_nee
     let (files, hourly, nightly) = (Files::new(), by(1, "hourly"), by(1, "nightly"));
     files.backup(&nightly, 0, 1);
     files.backup_as(&main(1), 1, 1, (true, true));
-    let (legacy, old) = (files.backup(&main(1), 2, 1), files.backup(&hourly, 3, 1));
+    // Saved by hand, by a release that did not mark that.
+    files.backup(&main(1), 2, 1);
+    let old = files.backup(&hourly, 3, 1);
     let early = files.changes(&hourly, 10, 2..=5, None);
     files.backup(&hourly, 100, 5);
     files.changes(&hourly, 110, 6..=7, None);
     files.note(&hourly, 120, 7);
     files.backup(&nightly, 200, 7);
-    assert_eq!(files.outdated(&hourly, keep(1)).await, [legacy.clone(), old.clone(), early]);
+    assert_eq!(files.outdated(&hourly, keep(1)).await, [old.clone(), early]);
     assert!(
         files
             .outdated(&nightly, keep(1))
@@ -337,7 +381,7 @@ async fn a_schedule_deletes_only_its_own_backups_and_the_changes_that_nobody_nee
             .all(|file| !file.contains("hourly") && !file.ends_with(".log"))
     );
     files.note(&nightly, 120, 7);
-    assert_eq!(files.outdated(&hourly, keep(1)).await, [legacy, old], "both keep changes");
+    assert_eq!(files.outdated(&hourly, keep(1)).await, [old], "both keep changes");
 }
 
 #[tokio::test]
@@ -353,7 +397,14 @@ async fn backups_from_before_a_restore_count_and_go_in_their_turn() {
         "the former cluster may still run elsewhere"
     );
     std::fs::remove_file(files.0.path().join(early_own)).unwrap();
-    files.backup(&present, 400, BUMP + 7);
+    let restored = files.backup(&present, 400, BUMP + 7);
+    assert_eq!(
+        files.outdated(&present, keep(1)).await,
+        [first.clone(), early.clone()],
+        "a cluster that was restored from another one leaves the last backup"
+    );
+    let parent = Parent { cluster_id: "1".to_owned(), revision: 7 };
+    files.edit(&restored, |manifest| manifest.parent = Some(parent));
     assert_eq!(files.outdated(&present, keep(3)).await, [""; 0]);
     assert_eq!(files.outdated(&present, keep(2)).await, [first.clone(), early.clone()]);
     assert_eq!(files.outdated(&present, keep(1)).await, [first, second, early, late, note]);

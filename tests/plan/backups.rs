@@ -133,6 +133,20 @@ fn a_schedule_with_an_interval_has_no_starting_deadline() {
 }
 
 #[test]
+fn a_schedule_keeps_fourteen_days_unless_it_says_otherwise() {
+    let installation = Installation::of("quorate:1");
+    let cluster = object("EtcdCluster", &json!({}), &json!({}));
+    for (spec, flag) in [(json!({}), "--keep-daily=14"), (json!({"keepDaily": 0}), "--keep-daily=0")] {
+        let task = hourly(spec);
+        let store = StoreId::default();
+        let workloads =
+            Workloads { task: &task, cluster: &cluster, installation: &installation, store: &store };
+        let job = workloads.cron_job(task.schedule.as_ref().unwrap()).to_string();
+        assert!(job.contains(flag), "{job}");
+    }
+}
+
+#[test]
 fn during_a_dispute_no_backup_is_deleted_or_made_of_a_discarded_member() {
     let (task, installation) = (hourly(json!({"keepDaily": 7})), Installation::of("quorate:1"));
     let members = |discarded: bool| json!([{"name": "main-0", "memberID": "a"}, {"name": "main-1", "memberID": "b", "discarded": discarded}]);
@@ -150,6 +164,7 @@ fn during_a_dispute_no_backup_is_deleted_or_made_of_a_discarded_member() {
         };
         let job = workloads.cron_job(schedule).to_string();
         assert_eq!(job.matches("--keep").count(), keeps, "{job}");
+        assert_eq!(job.contains("QUORATE_DISPUTE"), keeps == 0, "{job}");
         assert_eq!(job.contains("--tie"), (keeps, endpoints) == (0, 2), "{job}");
         for manifest in [job, workloads.deployment(schedule).to_string()] {
             assert_eq!(manifest.matches("--endpoints").count(), endpoints, "{manifest}");

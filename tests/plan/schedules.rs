@@ -259,9 +259,14 @@ fn a_volume_is_too_small_if_fewer_backups_fit_than_are_kept() {
         store_too_small(&edited.status, &edited.task(), Some(fitting), at(1))
             .map(|condition| condition.message)
     };
-    assert_eq!(message(json!({}), 48), None);
-    let expected = "The volume backups can keep 47 backups of the present size, and the schedule keeps up to 48. Expand the volume, or set spec.keep to 47.";
-    assert_eq!(message(json!({}), 47).as_deref(), Some(expected));
-    let tiers = json!({"keep": 2, "keepDays": 7, "keepMonthly": 3});
+    let hourly = json!({"schedule": "17 * * * *"});
+    assert_eq!(message(hourly.clone(), 60), None);
+    let expected = "The volume backups can keep 59 backups of the present size, and the schedule keeps up to 60. When it is full, hourly backups are deleted early, and then daily ones. Expand the volume, or set spec.keep to 47.";
+    assert_eq!(message(hourly.clone(), 59).as_deref(), Some(expected));
+    assert_eq!(message(json!({"schedule": "17 * * * *", "keep": 47}), 59), None);
+    assert!(message(hourly, 5).unwrap().ends_with("set spec.keep to 1 and spec.keepDaily to 5."));
+    assert_eq!(message(json!({"schedule": "17 * * * *", "keep": 1, "keepDaily": 5}), 5), None);
+    assert_eq!(message(json!({}), 48), None, "nightly backups are daily ones, too");
+    let tiers = json!({"keep": 2, "keepDays": 7, "keepDaily": 0, "keepMonthly": 3});
     assert_eq!([9, 10].map(|fitting| message(tiers.clone(), fitting).is_some()), [true, false]);
 }

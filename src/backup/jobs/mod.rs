@@ -6,6 +6,7 @@ pub mod fetch;
 pub mod follow;
 pub mod location;
 mod recoverable;
+mod replacement;
 pub mod save;
 mod source;
 mod space;

@@ -14,10 +14,6 @@ use crate::timeline::Timeline;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Obstacle {
     #[error(
-        "no key of AGE_IDENTITY belongs to AGE_RECIPIENTS, so the backups cannot be decrypted with it. Correct the store's Secret"
-    )]
-    WrongKey,
-    #[error(
         "another cluster of this name, {0}, writes to the same place. Give its schedule another store, or delete that schedule"
     )]
     SecondWriter(String),
@@ -42,7 +38,7 @@ pub(super) async fn find_obstacle(store: &Store, catalog: &Catalog, own: &Timeli
         cluster: name.clone(),
         for_cluster: name,
         for_namespace,
-        target: Target::Latest,
+        target: Target::Newest,
         ..Request::default()
     };
     let result = choose_state(store, catalog, &request, Timestamp::now().as_millisecond()).await;

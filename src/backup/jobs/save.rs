@@ -1,6 +1,7 @@
 //! Saves a snapshot, verifies it against another member, and deletes outdated ones.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use etcd_client::Client;
@@ -10,15 +11,15 @@ use quorate_client::error::chain;
 use quorate_client::reached::Reached;
 use quorate_etcd::ClusterId;
 use quorate_report::backup::manifest::{Manifest, Parent, Restored, Window, beside};
-use quorate_report::counted;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
 use super::error::{JobError, failure_of};
 use super::location::Location;
-use super::recoverable::{Obstacle, find_obstacle};
+use super::recoverable::find_obstacle;
+use super::replacement::Former;
 use super::source::{Source, choose_source, read_with_quorum};
-use super::space::{Space, is_storage_full};
+use super::space::{Space, compressed_bytes, is_storage_full};
 use super::verify::{Verification, verify_snapshot};
 use crate::catalog::Catalog;
 use crate::inspect::{Snapshot, Sum, examine};
@@ -31,8 +32,9 @@ use crate::timeline::Timeline;
 /// The most windows in a report, and the most characters of an error in it. Kubernetes keeps 4 KiB of a report.
 const MAX_REPORTED_WINDOWS: usize = 10;
 const MAX_REPORTED_ERROR_CHARS: usize = 400;
-/// Names have whole seconds. A command that finds its name taken by another one saves again, at most this many times in all.
-const MAX_ATTEMPTS: usize = 3;
+/// A snapshot that is compressed less than expected, and so does not fit the volume, is saved again with twice the space. This is the
+/// highest factor.
+const MAX_SPACE_FACTOR: u64 = 8;
 
 /// How the files of a cluster are named and written.
 pub struct Settings {
@@ -44,6 +46,8 @@ pub struct Settings {
     pub restored: Option<Restored>,
     /// The members have different data, and it is not decided whose are right.
     pub tie: bool,
+    /// The members have different data, whether or not that is decided.
+    pub dispute: bool,
     pub report: fn(Event<'_>),
 }
 
@@ -55,6 +59,8 @@ pub enum Event<'a> {
         manifest: &'a Manifest,
     },
     Deleted(String),
+    /// The store has no space for another snapshot, so backups are deleted before they are outdated.
+    Full(String),
     NotDeleted(JobError),
     /// Old files that cannot be read.
     Unreadable(String),
@@ -122,16 +128,15 @@ impl SaveJob<'_> {
             None
         };
         let obstacle = match own {
-            _ if store.has_wrong_key() => Some(Obstacle::WrongKey),
             Some(own) => find_obstacle(store, &catalog, own).await,
             None => None,
         };
         manifest.not_recoverable = obstacle.map(|obstacle| shorten_message(&obstacle.to_string()));
     }
 
-    /// How many backups of the present size the store can keep, if it is a directory.
+    /// How many backups of the present size the store can keep, if it is a directory and the job has rules.
     pub async fn fitting_backups(&self, series: &Series) -> Option<u64> {
-        Some(Space::read(&self.place.store, series).await?.fitting_backups())
+        Space::read(&self.place.store).await?.fitting_backups(series, self.retention?)
     }
 
     /// The last ranges of revisions that can be restored from stored changes. Empty if the change files cannot be listed.
@@ -148,52 +153,66 @@ impl SaveJob<'_> {
 
     /// The retention rules; `None` while the members' data differ, so that nothing is deleted then.
     fn retention(&self) -> Option<Retention> {
-        if self.members.differ { None } else { self.retention }
+        if self.members_differ() { None } else { self.retention }
+    }
+
+    fn members_differ(&self) -> bool {
+        self.members.differ || self.settings.tie || self.settings.dispute
     }
 
     async fn save(&self) -> Result<(Series, Manifest), JobError> {
-        for _ in 0..MAX_ATTEMPTS {
+        let is_volume = self.place.name.is_none() && self.place.store.free_bytes().is_some();
+        let is_estimated = is_volume && self.settings.compress;
+        let mut space_factor = 1;
+        loop {
             let mut source = choose_source(self.members).await?;
-            let id = ClusterId(
-                source.client.status().await?.header().map_or(0, etcd_client::ResponseHeader::cluster_id),
-            );
+            let status = source.client.status().await?;
+            let id = ClusterId(status.header().map_or(0, etcd_client::ResponseHeader::cluster_id));
             let series = self.settings.series(id);
-            match self.save_from(source, id, &series).await {
-                Ok(Some(manifest)) => return Ok((series, manifest)),
-                Ok(None) => {}
-                Err(error) if is_storage_full(&error) => return Err(self.with_remedy(error, &series).await),
+            let catalog = self.delete_outdated_before(&series).await?;
+            let bytes = self.expected_bytes(status.db_size().unsigned_abs(), &catalog, &series);
+            let bytes = bytes.saturating_mul(space_factor);
+            let has_space = self.make_space(&series, bytes).await;
+            match self.save_from(source, id, &series, catalog).await {
+                Ok(manifest) => return Ok((series, manifest)),
+                Err(error) if !is_storage_full(&error) => return Err(error),
+                Err(error) if !has_space => {
+                    let what = format!(
+                        "{} has no space for another backup: expand the volume, or delete backups that were saved by hand",
+                        self.place.here()
+                    );
+                    return Err(failure_of(what)(error));
+                }
+                Err(JobError::Store(_)) if is_estimated && space_factor < MAX_SPACE_FACTOR => {
+                    space_factor *= 2;
+                }
                 Err(error) => return Err(error),
             }
         }
-        Err(JobError::Refused(
-            "other commands keep saving snapshots of the same second: try again".to_owned(),
-        ))
     }
 
-    /// Adds to the error how many backups fit, if it is the store that is full, and not the temporary directory.
-    async fn with_remedy(&self, error: JobError, series: &Series) -> JobError {
-        let space = Space::read(&self.place.store, series).await.filter(|space| !space.fits_another());
-        let what = match space.map(Space::fitting_backups) {
-            None => return error,
-            Some(0) => "the volume has no space for two backups: expand it".to_owned(),
-            Some(fitting) => format!(
-                "the volume can keep only {}: expand it, or set keep to {fitting}",
-                counted(fitting, "backup")
-            ),
-        };
-        failure_of(what)(error)
+    /// The size that the snapshot of a database will have in the store.
+    fn expected_bytes(&self, database_bytes: u64, catalog: &Catalog, series: &Series) -> u64 {
+        let timeline = if self.settings.compress { catalog.timeline(series.begin()) } else { None };
+        match timeline.and_then(|timeline| compressed_bytes(database_bytes, &timeline.backups)) {
+            Some(bytes) => bytes,
+            // Without a compressed backup to go by, the guess is low, so that nothing is deleted needlessly.
+            None if self.settings.compress => database_bytes.div_ceil(MAX_SPACE_FACTOR),
+            None => database_bytes,
+        }
     }
 
-    /// Saves one member's snapshot. `None` if another command has taken the name meanwhile.
+    /// Saves one member's snapshot.
     async fn save_from(
         &self,
         source: Source,
         id: ClusterId,
         series: &Series,
-    ) -> Result<Option<Manifest>, JobError> {
+        mut catalog: Catalog,
+    ) -> Result<Manifest, JobError> {
         let Source { member, mut client, has_quorum } = source;
         let Self { members, place, settings, lasting, .. } = *self;
-        let mut catalog = self.make_space(series).await?;
+        let former = Former::read(place).await?;
         let windows = self.windows(&mut catalog, series).await;
         let began = catalog.timeline(series.begin()).and_then(Timeline::began);
         // The time is taken before the read, so that the snapshot has all that was written until then.
@@ -216,8 +235,10 @@ impl SaveJob<'_> {
                 "No member reads with quorum, so the last writes may be missing.".to_owned(),
             )
         };
+        let compared = matches!(verification, Verification::Good(_));
         let (proven, explanation) = match verification {
             Verification::Good(explanation) => (true, explanation),
+            Verification::Alone => (true, "There is no other member to compare it with.".to_owned()),
             Verification::Unknown(explanation) => (false, explanation),
             Verification::Bad(explanation) => {
                 let what = format!(
@@ -229,9 +250,6 @@ impl SaveJob<'_> {
         };
         let Snapshot { contents, bytes, .. } = &snapshot;
         let file = place.name.clone().unwrap_or_else(|| series.next(now, proven, lasting));
-        if place.name.is_none() && place.store.has(&file).await {
-            return Ok(None);
-        }
         let manifest = Manifest {
             file,
             revision: contents.revision,
@@ -239,6 +257,7 @@ impl SaveJob<'_> {
             bytes: *bytes,
             proof: explanation,
             proven,
+            compared: Some(compared),
             encrypted: Some(place.store.encrypts()),
             corrupt_alarm: Some(snapshot.metadata.corrupt_alarm),
             tie,
@@ -249,20 +268,23 @@ impl SaveJob<'_> {
             windows,
             ..Manifest::default()
         };
+        if let Some(former) = &former {
+            former.check_replacement(&snapshot, &manifest)?;
+        }
         // The snapshot holds the unencrypted file open.
         drop(snapshot);
-        store_snapshot(place, temp_file, &manifest).await?;
+        store_snapshot(place, temp_file, &manifest, former.is_some()).await?;
         (settings.report)(Event::Saved {
             file: place.store.place(&manifest.file),
             member: &member,
             manifest: &manifest,
         });
-        Ok(Some(manifest))
+        Ok(manifest)
     }
 
-    /// Deletes what is outdated already, so that a full volume has space. One snapshot more than usual stays, unless the new one
-    /// would not fit then. This step also finds an unusable bucket before etcd sends its data. Returns the catalog from before.
-    async fn make_space(&self, series: &Series) -> Result<Catalog, JobError> {
+    /// Deletes what is outdated already, but keeps one snapshot more than usual. This step also finds an unusable bucket before etcd
+    /// sends its data. Returns the catalog from before.
+    async fn delete_outdated_before(&self, series: &Series) -> Result<Catalog, JobError> {
         if self.place.name.is_some() {
             return Ok(Catalog::default());
         }
@@ -278,15 +300,13 @@ impl SaveJob<'_> {
             (self.settings.report)(Event::Unreadable(why));
         }
         if let Some(retention) = self.retention() {
-            let is_full =
-                Space::read(&self.place.store, series).await.is_some_and(|space| !space.fits_another());
-            let retention = Retention { count: retention.count + usize::from(!is_full), ..retention };
+            let retention = Retention { count: retention.count + 1, ..retention };
             if let Err(error) = self.delete_outdated(&mut catalog, series, retention, None).await {
                 (self.settings.report)(Event::NotDeleted(error));
             }
         }
         let timeline = catalog.timeline(series.begin());
-        // Names have whole seconds, so a second snapshot within one second waits for the next.
+        // Restores compare the times of backups in whole seconds, so a snapshot that follows another one waits for the next.
         if timeline
             .and_then(|timeline| timeline.backups.last())
             .is_some_and(|last| last.made / 1000 == Timestamp::now().as_second())
@@ -294,6 +314,57 @@ impl SaveJob<'_> {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         Ok(catalog)
+    }
+
+    /// Deletes backups early if a volume has no space for a snapshot of this size, but none if even that would not be enough. Returns
+    /// whether there is space.
+    async fn make_space(&self, series: &Series, snapshot_bytes: u64) -> bool {
+        let store = &self.place.store;
+        if self.place.name.is_some() {
+            return true;
+        }
+        let Some(space) = Space::read(store).await else { return true };
+        let needed = space.needed_for(snapshot_bytes, series);
+        if space.free_bytes >= needed {
+            return true;
+        }
+        let Ok(catalog) = &mut Catalog::read(store, |cluster| cluster == self.settings.cluster).await else {
+            return false;
+        };
+        for (series, rules) in self.rules_for_full_volume(catalog, series) {
+            // If the changes until the next backup cannot fit, the snapshot still may.
+            let find = |needed| space.first_that_frees(needed, &rules, catalog, &series);
+            let Some(rule) = find(needed).or_else(|| find(snapshot_bytes)) else { continue };
+            let is_early = self.retention.is_none() || rules.first() != Some(&rule);
+            if is_early && !rule.outdated(catalog, &series, None).snapshots.is_empty() {
+                (self.settings.report)(Event::Full(self.place.here()));
+            }
+            if let Err(error) = self.delete_outdated(catalog, &series, rule, None).await {
+                (self.settings.report)(Event::NotDeleted(error));
+            }
+            return true;
+        }
+        false
+    }
+
+    /// Whose backups may go on a full volume, and the rules for that. A backup that is saved by hand does not know what the schedules
+    /// keep, so it leaves the last backup of every day.
+    fn rules_for_full_volume(&self, catalog: &Catalog, series: &Series) -> Vec<(Series, Vec<Retention>)> {
+        if let Some(retention) = self.retention() {
+            let rules = retention.with_fewer_recent(catalog, series).chain(retention.with_fewer_days());
+            return vec![(series.clone(), rules.collect())];
+        }
+        if !self.lasting || self.members_differ() {
+            return Vec::new();
+        }
+        let backups = catalog.timeline(series.begin()).into_iter().flat_map(|timeline| &timeline.backups);
+        let schedules: BTreeSet<&str> = backups.filter_map(|backup| backup.schedule.as_deref()).collect();
+        let with_rules = |schedule| {
+            let series = series.clone().of_schedule(Some(schedule));
+            let rules = Retention::ALL.with_fewer_recent(catalog, &series).collect();
+            (series, rules)
+        };
+        schedules.into_iter().map(with_rules).collect()
     }
 
     /// Deletes the outdated files. A file that cannot be deleted does not stop the others, and the first error is returned.
@@ -329,19 +400,18 @@ fn shorten_message(message: &str) -> String {
     message.chars().take(MAX_REPORTED_ERROR_CHARS).collect()
 }
 
-/// Puts the snapshot and its manifest into the store. An unverified snapshot replaces no file, since that file may be better.
+/// Puts the snapshot and its manifest into the store.
 async fn store_snapshot(
     place: &Location,
     temp_file: NamedTempFile,
     manifest: &Manifest,
+    replaces: bool,
 ) -> Result<(), JobError> {
-    match place.store.commit(temp_file, &manifest.file, manifest.proven, (place.progress)("written")).await {
+    match place.store.commit(temp_file, &manifest.file, replaces, (place.progress)("written")).await {
         Err(StoreError::Exists(file)) => {
-            let what = format!(
-                "{file} exists, and is not replaced by a snapshot that is not verified. {}",
-                manifest.proof
-            );
-            return Err(JobError::Refused(what));
+            return Err(JobError::Refused(format!(
+                "another command has written {file} meanwhile: try again"
+            )));
         }
         done => done?,
     }

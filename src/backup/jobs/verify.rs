@@ -15,16 +15,18 @@ use crate::contents::KeySummary;
 use crate::inspect::Snapshot;
 use quorate_etcd::bolt::Damage;
 
-/// The comparison transfers the data a second time, so a larger snapshot is not compared.
-const MAX_COMPARED_BYTES: u64 = 2 << 30;
+/// A comparison may take [`HASH_DEADLINE`] for this many bytes of the snapshot.
+const BYTES_PER_DEADLINE: u64 = 2 << 30;
 /// A write or a compaction at the wrong time prevents a comparison, so it is repeated.
 const MAX_ATTEMPTS: u32 = 3;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What is known of a snapshot that is whole, with a message.
 pub(super) enum Verification {
-    /// Another member has the same data, there is no other voter, or the snapshot is too large to compare.
+    /// Another member has the same data.
     Good(String),
+    /// There is no other voter.
+    Alone,
     /// No other member could compare the snapshot.
     Unknown(String),
     /// All others have other data.
@@ -48,13 +50,9 @@ pub(super) async fn verify_snapshot(
     source: &str,
     snapshot: &Snapshot,
 ) -> Result<Verification, Damage> {
-    if snapshot.bytes > MAX_COMPARED_BYTES {
-        let explanation = "It was not compared with another member, because it is larger than 2Gi.";
-        return Ok(Verification::Good(explanation.to_owned()));
-    }
     let others = match list_other_voters(members, client, source).await {
         Some(others) if !others.is_empty() => others,
-        Some(_) => return Ok(Verification::Good("There is no other member to compare it with.".to_owned())),
+        Some(_) => return Ok(Verification::Alone),
         None => {
             return Ok(Verification::Unknown(
                 "No other member can be reached to compare it with.".to_owned(),
@@ -74,7 +72,7 @@ pub(super) async fn verify_snapshot(
         for OtherVoter { id, name, address } in &others {
             let begun = Instant::now();
             let result = match &keys {
-                Some(keys) => compare_keys(members, *id, address, snapshot.contents.revision, keys).await,
+                Some(keys) => compare_keys(members, *id, address, snapshot, keys).await,
                 None => compare_hash(members, *id, address, snapshot).await?,
             };
             match result {
@@ -109,10 +107,13 @@ async fn compare_keys(
     members: &Reached,
     id: MemberId,
     address: &Address,
-    revision: i64,
+    snapshot: &Snapshot,
     keys: &KeySummary,
 ) -> MemberResult {
-    match hash_keys(address, &members.dialer, revision, Some(id), Some(&keys.largest), HASH_DEADLINE).await {
+    let revision = snapshot.contents.revision;
+    let parts = u32::try_from(snapshot.bytes.div_ceil(BYTES_PER_DEADLINE)).unwrap_or(u32::MAX);
+    let deadline = HASH_DEADLINE.saturating_mul(parts);
+    match hash_keys(address, &members.dialer, revision, Some(id), Some(&keys.largest), deadline).await {
         Ok(theirs) if theirs.hash == keys.hash => MemberResult::Same(theirs.hash),
         Ok(theirs) => MemberResult::Other(theirs.hash),
         Err(why) => MemberResult::Unclear(why),

@@ -171,6 +171,8 @@ impl Cloud {
             }
             "gs" => {
                 let builder = GoogleCloudStorageBuilder::new().with_client_options(options).with_retry(retry);
+                // The library would send even one delete as a batch of the JSON API, which some stores lack.
+                let builder = builder.with_disable_bulk_delete(true);
                 // Without signatures the library would still ask the metadata service before it writes.
                 let unsigned =
                     self.credentials.iter().filter(|name| settings.contains_key(**name)).eq([&UNSIGNED]);
@@ -222,10 +224,10 @@ impl Bucket {
         self.prefix.clone().join(name)
     }
 
-    pub(super) async fn has(&self, name: &str) -> Result<bool, Error> {
+    pub(super) async fn size_of(&self, name: &str) -> Result<Option<u64>, Error> {
         match self.objects.head(&self.key(name)).await {
-            Ok(_) => Ok(true),
-            Err(Error::NotFound { .. }) => Ok(false),
+            Ok(object) => Ok(Some(object.size)),
+            Err(Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(error),
         }
     }

@@ -40,7 +40,7 @@ const MAX_CONCURRENT_PIECES: usize = 8;
 const MAX_SNAPSHOT_BYTES: u64 = 128 << 30;
 const MAX_READ_BYTES: u64 = 1 << 30;
 
-/// A directory or bucket. With `AGE_RECIPIENTS` in its settings files are encrypted, and with `AGE_IDENTITY` they can be read.
+/// A directory or bucket. Files are encrypted for `AGE_RECIPIENTS` of its settings, or else for `AGE_IDENTITY`, which decrypts them.
 #[derive(Clone)]
 pub struct Store {
     backend: Backend,
@@ -85,20 +85,19 @@ impl Store {
         }
     }
 
-    /// Sets whether files are compressed when they are written.
-    #[must_use]
-    pub fn compressing(self, compresses: bool) -> Self {
-        Self { compresses, ..self }
+    /// The store for a command that writes to it. Refuses keys to decrypt of which none opens what would be written.
+    pub fn for_writing(self, compresses: bool) -> Result<Self, StoreError> {
+        let fits = |identity: &PrivateKey| self.recipients.contains(&identity.recipient());
+        if !self.identities.is_empty() && !self.identities.iter().any(fits) {
+            let why = "no key of AGE_IDENTITY belongs to AGE_RECIPIENTS, so it could not decrypt the backups. Correct the one that \
+                is wrong, or remove AGE_IDENTITY if you keep the private key elsewhere";
+            return Err(StoreError::Unusable(why.to_owned()));
+        }
+        Ok(Self { compresses, ..self })
     }
 
     pub fn encrypts(&self) -> bool {
         !self.recipients.is_empty()
-    }
-
-    /// Whether the store has keys to decrypt, and none of them opens what it writes.
-    pub(crate) fn has_wrong_key(&self) -> bool {
-        let fits = |identity: &PrivateKey| self.recipients.contains(&identity.recipient());
-        self.encrypts() && !self.identities.is_empty() && !self.identities.iter().any(fits)
     }
 
     /// The path or URL of a file in the store.
@@ -177,7 +176,8 @@ impl Store {
             }
             Backend::Bucket(bucket) => {
                 let failed = |error| to_store_error(format!("could not write {}", self.place(name)), &error);
-                if !replaces && self.has(name).await {
+                // Credentials may be for writing only.
+                if !replaces && self.size_of(name).await.is_ok_and(|size| size.is_some()) {
                     return Err(StoreError::Exists(self.place(name)));
                 }
                 bucket.send(temp_file.path(), name, progress).await.map_err(failed)
@@ -263,11 +263,18 @@ impl Store {
         Some(file_system.f_bavail.saturating_mul(file_system.f_frsize))
     }
 
-    /// Whether a file exists. With credentials that may only write, the answer is no.
-    pub(crate) async fn has(&self, name: &str) -> bool {
+    /// The size of a file; `None` if it does not exist.
+    pub(crate) async fn size_of(&self, name: &str) -> Result<Option<u64>, StoreError> {
+        let what = || format!("could not read {}", self.place(name));
         match &self.backend {
-            Backend::Directory(directory) => directory.join(name).exists(),
-            Backend::Bucket(bucket) => bucket.has(name).await.unwrap_or(false),
+            Backend::Directory(directory) => match std::fs::metadata(directory.join(name)) {
+                Ok(file) => Ok(Some(file.len())),
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+                Err(error) => Err(file_error(what(), error)),
+            },
+            Backend::Bucket(bucket) => {
+                bucket.size_of(name).await.map_err(|error| to_store_error(what(), &error))
+            }
         }
     }
 

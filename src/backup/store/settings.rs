@@ -87,7 +87,7 @@ fn strip_quotes(value: &str) -> &str {
     ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(value)
 }
 
-/// The keys for which files are encrypted, and those that decrypt them.
+/// The keys for which files are encrypted, and those that decrypt them. Without recipients, each of the latter is one.
 pub(super) fn encryption_keys(
     settings: &StoreSettings,
 ) -> Result<(Vec<Recipient>, Vec<PrivateKey>), StoreError> {
@@ -106,9 +106,14 @@ pub(super) fn encryption_keys(
         }
     }
     let invalid = |wrong: InvalidKey| StoreError::Unusable(wrong.to_string());
-    let recipients = words_of(settings, RECIPIENTS).map(Recipient::parse).collect::<Result<_, _>>();
-    let identities = words_of(settings, IDENTITY).map(PrivateKey::parse).collect::<Result<_, _>>();
-    Ok((recipients.map_err(invalid)?, identities.map_err(invalid)?))
+    let mut recipients: Vec<_> =
+        words_of(settings, RECIPIENTS).map(Recipient::parse).collect::<Result<_, _>>().map_err(invalid)?;
+    let identities: Vec<_> =
+        words_of(settings, IDENTITY).map(PrivateKey::parse).collect::<Result<_, _>>().map_err(invalid)?;
+    if recipients.is_empty() {
+        recipients.extend(identities.iter().map(PrivateKey::recipient));
+    }
+    Ok((recipients, identities))
 }
 
 /// The words of a setting. Lines that begin with # are comments, as in the files of `age-keygen`.

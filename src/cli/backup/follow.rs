@@ -50,9 +50,11 @@ pub(super) struct Follow {
 pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
     let Follow { what, listen: address, writer, target } = arguments;
     let (name, path) = cluster_and_place(what, &target)?;
-    if writer.access.open(&path)?.name.is_some() {
+    let place = writer.access.open(&path)?;
+    if place.name.is_some() {
         return Err(Problem::Usage(format!("{} is no directory that exists", path.display())).into());
     }
+    place.store.for_writing(writer.compress)?;
     let kept_until = Arc::new(AtomicI64::new(0));
     if let Some(address) = address {
         tokio::spawn(axum::serve(listen(address).await?, routes(&kept_until)).into_future());
@@ -68,7 +70,7 @@ pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
         if let Some((_, store)) = opened.as_ref().filter(|(known, _)| *known == settings) {
             return Ok(Arc::clone(store));
         }
-        let store = Arc::new(Store::open(&path.to_string_lossy(), &settings)?.compressing(writer.compress));
+        let store = Arc::new(Store::open(&path.to_string_lossy(), &settings)?.for_writing(writer.compress)?);
         *opened = Some((settings, Arc::clone(&store)));
         Ok(store)
     };

@@ -21,6 +21,29 @@ use crate::terminal;
 
 const IN_A_TIE: &str = "was made while the members' data differed, and is restored only by its name";
 
+/// Releases whose manifests do not say whether a snapshot was compared have compared none that is larger.
+const FORMER_MAX_COMPARED_BYTES: u64 = 2 << 30;
+
+/// Whether a second member has confirmed a backup.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verified {
+    Yes,
+    /// The cluster had only one voter.
+    Alone,
+    No,
+}
+
+impl Verified {
+    fn of(backup: &Backup) -> Self {
+        match backup.manifest.as_ref().map(|manifest| (manifest.compared, manifest.bytes)) {
+            _ if !backup.proven => Self::No,
+            Some((Some(false), _)) => Self::Alone,
+            Some((None, bytes)) if bytes > FORMER_MAX_COMPARED_BYTES => Self::No,
+            Some(_) | None => Self::Yes,
+        }
+    }
+}
+
 /// The catalog of the whole store, or an error if the store has no snapshot.
 async fn read_catalog(place: &Location) -> anyhow::Result<Catalog> {
     let catalog = Catalog::read(&place.store, |_| true).await?;
@@ -123,7 +146,9 @@ fn listing_as_json(catalog: &Catalog) -> Value {
                 "revision": backup.revision(),
                 "keys": manifest.map(|manifest| manifest.keys),
                 "bytes": backup.bytes,
-                "verified": backup.proven,
+                "verified": Verified::of(backup) == Verified::Yes,
+                "alone": Verified::of(backup) == Verified::Alone,
+                "lasting": backup.lasting,
                 "readable": catalog.unread.iter().all(|unread| unread.file != backup.file),
                 "corruptAlarm": corrupt_alarm(backup),
                 "tie": backup.is_from_tie(),
@@ -150,7 +175,11 @@ fn backup_row(backup: &Backup) -> (i64, Vec<Cell>) {
     let manifest = backup.manifest.as_ref();
     let number = |number: Option<i64>| number.map_or_else(|| "?".to_owned(), grouped);
     let keys = number(manifest.and_then(|manifest| i64::try_from(manifest.keys).ok()));
-    let proven = if backup.proven { ("yes", Ink::Good) } else { ("no", Ink::Warning) };
+    let proven = match Verified::of(backup) {
+        Verified::Yes => ("yes", Ink::Good),
+        Verified::Alone => ("alone", Ink::Plain),
+        Verified::No => ("no", Ink::Warning),
+    };
     let encrypted =
         manifest.and_then(|manifest| manifest.encrypted).map_or("?", |is| if is { "yes" } else { "no" });
     let revision = number(backup.revision());

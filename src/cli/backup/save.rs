@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use jiff::Timestamp;
+use quorate_api::backup::DEFAULT_KEEP_DAILY;
 use quorate_backup::jobs::location::Location;
 use quorate_backup::jobs::save::{Event, SaveJob, Settings};
 use quorate_backup::retention::Retention;
@@ -23,14 +24,17 @@ use crate::terminal;
 #[command(override_usage = "quorate backup save [OPTIONS] [NAME] <FILE>")]
 pub(super) struct Save {
     /// Name of the EtcdCluster, which is left out with --endpoints; and the new file, or a directory, in which the file is
-    /// named after the cluster and the time. A file that exists is replaced by a verified snapshot. A bucket is a directory, too: s3://BUCKET/PREFIX, gs://… or az://….
+    /// named after the cluster and the time. A file that exists is replaced only if it is an earlier backup of this cluster. A bucket is a directory, too: s3://BUCKET/PREFIX, gs://… or az://….
     #[arg(value_names = ["NAME", "FILE"], num_args = 1..=2, required = true)]
     what: Vec<PathBuf>,
     #[command(flatten)]
     keep: Keep,
-    /// Later commands with --keep do not delete this snapshot.
+    /// Later commands with --keep do not delete this snapshot. That is the default without --schedule and any --keep flag.
     #[arg(long)]
     lasting: bool,
+    /// The members have different data, so no backup is deleted.
+    #[arg(long, env = "QUORATE_DISPUTE", hide = true)]
+    dispute: bool,
     /// Also write into this file what the snapshot holds, as JSON.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
@@ -40,7 +44,7 @@ pub(super) struct Save {
     target: Target,
 }
 
-/// Which snapshots stay in a directory. Without any of these flags, all do.
+/// Which snapshots stay in a directory. Without any of these flags, none is outdated.
 #[derive(clap::Args, Debug)]
 struct Keep {
     /// Keep the newest COUNT snapshots of this cluster, and delete those that no --keep flag keeps.
@@ -49,8 +53,8 @@ struct Keep {
     /// Keep all snapshots of the last DAYS days.
     #[arg(long = "keep-days", value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..))]
     days: Option<u16>,
-    /// Keep the last snapshot of each of COUNT days.
-    #[arg(long = "keep-daily", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    /// Keep the last snapshot of each of COUNT days. Default with another --keep flag: 14.
+    #[arg(long = "keep-daily", value_name = "COUNT")]
     daily: Option<u16>,
     /// Keep the last snapshot of each of COUNT weeks.
     #[arg(long = "keep-weekly", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
@@ -96,6 +100,7 @@ impl Keep {
         let Self { count, days, daily, weekly, monthly } = *self;
         count.or(days).or(daily).or(weekly).or(monthly)?;
         let since = days.map(|days| Timestamp::now().as_millisecond() - i64::from(days) * 86_400_000);
+        let daily = daily.or(Some(DEFAULT_KEEP_DAILY));
         let [days, weeks, months] = [daily, weekly, monthly].map(|count| count.map_or(0, usize::from));
         Some(Retention { count: count.map_or(1, usize::from), since, days, weeks, months })
     }
@@ -115,6 +120,7 @@ impl Writer {
             compress: self.compress,
             restored,
             tie: self.tie,
+            dispute: false,
             report: print_event,
         }
     }
@@ -133,6 +139,9 @@ fn print_event(event: Event<'_>) {
             format!("{file}: saved from {member}. {contents} {encrypted}. {}\n", manifest.proof)
         }
         Event::Deleted(file) => format!("{file}: deleted.\n"),
+        Event::Full(store) => {
+            format!("{store} is full, so the oldest hourly backups are deleted early, and then daily ones.\n")
+        }
         Event::NotDeleted(error) => return terminal::print_error(&to_sentences(&error.into())),
         Event::Unreadable(why) => {
             let why = why.trim_end_matches('.');
@@ -165,6 +174,7 @@ pub(crate) async fn save_verified(
         compress: false,
         restored: None,
         tie: false,
+        dispute: false,
         report: print_event,
     };
     let (_, manifest) = SaveJob { members, place, settings, retention: None, lasting: false }.run().await?;
@@ -176,11 +186,11 @@ pub(crate) async fn save_verified(
 }
 
 pub(super) async fn execute(arguments: Save) -> anyhow::Result<Exit> {
-    let Save { what, keep, lasting, report, writer, target } = arguments;
+    let Save { what, keep, lasting, dispute, report, writer, target } = arguments;
     let (name, path) = cluster_and_place(what, &target)?;
     let mut place = writer.access.open(&path)?;
     let retention = keep.retention();
-    place.store = place.store.compressing(writer.compress);
+    place.store = place.store.for_writing(writer.compress)?;
     if retention.is_some() && place.name.is_some() {
         return Err(Problem::Usage(format!(
             "--keep is for a directory, and {} is none that exists",
@@ -189,7 +199,8 @@ pub(super) async fn execute(arguments: Save) -> anyhow::Result<Exit> {
         .into());
     }
     let members = &target.open(name.as_deref()).await?;
-    let settings = &writer.settings(name.as_ref());
+    let settings = &Settings { dispute, ..writer.settings(name.as_ref()) };
+    let lasting = lasting || (retention.is_none() && writer.schedule.is_none());
     let job = SaveJob { members, place: &place, settings, retention, lasting };
     let (series, mut manifest) = job.run().await?;
     if let Some(report) = report {

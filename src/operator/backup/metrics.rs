@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use quorate_api::backup::BackupStatus;
-use quorate_api::condition::{CHANGES_KEPT, STALLED, is_true};
+use quorate_api::condition::{CHANGES_KEPT, STALLED, STORE_TOO_SMALL, is_true};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule};
 
 use crate::metrics::{Amount, ObjectGauge, Sample, boolean_series, one};
@@ -22,6 +22,8 @@ pub struct ScheduleSample {
     pub changes_kept: Option<bool>,
     /// Whether outdated files could not be deleted.
     pub retention_failed: bool,
+    /// Whether the volume has no space for all backups that the schedule keeps.
+    pub store_too_small: bool,
 }
 
 /// An EtcdBackup has no metrics.
@@ -70,6 +72,11 @@ impl Sample for ScheduleSample {
             "1 if outdated files could not be deleted after the last backup.",
             |sample| boolean_series(sample.retention_failed),
         ),
+        (
+            "backup_store_too_small",
+            "1 while a schedule's volume has no space for all the backups that it keeps.",
+            |sample| boolean_series(sample.store_too_small),
+        ),
     ];
 }
 
@@ -101,6 +108,7 @@ impl Measured for EtcdBackupSchedule {
             due: status.due.as_ref().and_then(|due| due.parse().ok()).map(Timestamp::as_second),
             changes_kept: changes.map(|condition| condition.status == "True"),
             retention_failed: status.last.as_ref().is_some_and(|last| last.not_deleted.is_some()),
+            store_too_small: is_true(&status.conditions, STORE_TOO_SMALL),
         }
     }
 }

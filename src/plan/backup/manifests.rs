@@ -320,6 +320,8 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
         let dispute = cluster.status.as_ref().and_then(|status| status.dispute.as_ref());
         let retention = if dispute.is_none() { task.schedule.as_ref() } else { None };
         command.extend(tie_flag(cluster));
+        // A backup by hand has other flags, and would delete backups on a full volume.
+        variables.extend(dispute.map(|_| variable("QUORATE_DISPUTE", "true")));
         command.extend(retention.map(|schedule| format!("--keep={}", schedule.keep)));
         let also = retention.iter().flat_map(|schedule| &schedule.keep_also);
         command.extend(also.map(|(flag, count)| format!("--keep-{flag}={count}")));

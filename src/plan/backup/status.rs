@@ -59,6 +59,7 @@ pub fn status(
     } else if after.last.is_some() {
         after.drill = restore_test::result(task, observed, now).or(after.drill);
     }
+    after.keep_daily = task.schedule.as_ref().map(Schedule::keep_daily);
     let running = task.schedule.as_ref().filter(|schedule| !schedule.paused && !observed.is_stopped());
     after.due = running
         .and_then(|schedule| next_due_time(before, &after, task, schedule, now))

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube::{Resource, ResourceExt};
-use quorate_api::backup::{BackupStore, EtcdBackupSpec};
+use quorate_api::backup::{BackupStore, DEFAULT_KEEP_DAILY, EtcdBackupSpec};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdRestore};
 use serde_json::Value;
 
@@ -57,6 +57,13 @@ pub struct Schedule {
     pub paused: bool,
 }
 
+impl Schedule {
+    /// Number of days of which the last backup is kept.
+    pub(super) fn keep_daily(&self) -> i32 {
+        self.keep_also.iter().find(|(rule, _)| *rule == "daily").map_or(0, |(_, count)| *count)
+    }
+}
+
 /// A kind that asks for backups.
 pub trait HasTask {
     /// The backups that the object asks for.
@@ -78,7 +85,7 @@ impl HasTask for EtcdBackupSchedule {
         let spec = &self.spec;
         let keep_also = [
             ("days", spec.keep_days),
-            ("daily", spec.keep_daily),
+            ("daily", Some(spec.keep_daily.unwrap_or(DEFAULT_KEEP_DAILY.into()))),
             ("weekly", spec.keep_weekly),
             ("monthly", spec.keep_monthly),
         ];

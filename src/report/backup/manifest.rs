@@ -21,8 +21,11 @@ pub struct Manifest {
     pub bytes: u64,
     /// How the snapshot was compared with another member, or why not.
     pub proof: String,
-    /// Whether the snapshot is verified: another member has the same data, there was no other voter, or it was too large to compare.
+    /// Whether the snapshot counts as a backup: another member has the same data, or there was no other voter.
     pub proven: bool,
+    /// Whether another member has the same data. Manifests of earlier releases lack the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compared: Option<bool>,
     /// Whether the snapshot is encrypted. Manifests that 0.1.0 has written lack the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encrypted: Option<bool>,
