@@ -3077,7 +3077,7 @@ spec:
                     description: "Whether all leases and their keys, such as locks and elections, are left out. Default: false."
                     type: boolean
                   file:
-                    description: "File name of the backup, as quorate backup list shows it. With revision or time, the backup to which the changes are applied. Default: the newest one."
+                    description: "File name of the backup, as quorate backup list shows it. With revision or time, the backup to which the changes are applied; otherwise the changes after it are left out. Default: the newest one."
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -3093,10 +3093,10 @@ spec:
                     description: "Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false."
                     type: boolean
                   orEmpty:
-                    description: "Whether the cluster starts empty if the store has no backup of it. Otherwise it gets the last state that is kept. A store that cannot be read is still an error. Default: false."
+                    description: "Whether the cluster starts empty if the store has no backup of it. A store that cannot be read is still an error. Default: false."
                     type: boolean
                   revision:
-                    description: "Revision of etcd whose state is restored, which needs continuous backups. Default: the state in the snapshot."
+                    description: "Revision of etcd whose state is restored, which needs continuous backups. Default: see time."
                     format: int64
                     minimum: 1.0
                     nullable: true
@@ -3206,7 +3206,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_IDENTITY (AGE-SECRET-KEY-1…) or AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:
@@ -3244,7 +3244,7 @@ spec:
                     pattern: ^[a-z0-9][-a-z0-9]*-[0-9]+$
                     type: string
                   time:
-                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: the state in the snapshot."
+                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: latest, unless revision or file names a state."
                     maxLength: 64
                     minLength: 1
                     nullable: true

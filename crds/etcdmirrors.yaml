@@ -979,8 +979,8 @@ spec:
                     type: string
                   keys:
                     description: >-
-                      Names of the first 20 keys in the target. Those that lose a value come first. A
-                      long name is cut off.
+                      Parent prefixes of the first keys in the target, at most 20. Those that lose a
+                      value come first. The agent's log names the keys.
                     items:
                       type: string
                     maxItems: 20

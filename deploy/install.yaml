@@ -3077,7 +3077,7 @@ spec:
                     description: "Whether all leases and their keys, such as locks and elections, are left out. Default: false."
                     type: boolean
                   file:
-                    description: "File name of the backup, as quorate backup list shows it. With revision or time, the backup to which the changes are applied. Default: the newest one."
+                    description: "File name of the backup, as quorate backup list shows it. With revision or time, the backup to which the changes are applied; otherwise the changes after it are left out. Default: the newest one."
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -3093,10 +3093,10 @@ spec:
                     description: "Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false."
                     type: boolean
                   orEmpty:
-                    description: "Whether the cluster starts empty if the store has no backup of it. Otherwise it gets the last state that is kept. A store that cannot be read is still an error. Default: false."
+                    description: "Whether the cluster starts empty if the store has no backup of it. A store that cannot be read is still an error. Default: false."
                     type: boolean
                   revision:
-                    description: "Revision of etcd whose state is restored, which needs continuous backups. Default: the state in the snapshot."
+                    description: "Revision of etcd whose state is restored, which needs continuous backups. Default: see time."
                     format: int64
                     minimum: 1.0
                     nullable: true
@@ -3206,7 +3206,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_IDENTITY (AGE-SECRET-KEY-1…) or AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:
@@ -3244,7 +3244,7 @@ spec:
                     pattern: ^[a-z0-9][-a-z0-9]*-[0-9]+$
                     type: string
                   time:
-                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: the state in the snapshot."
+                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: latest, unless revision or file names a state."
                     maxLength: 64
                     minLength: 1
                     nullable: true
@@ -5711,8 +5711,8 @@ spec:
                     type: string
                   keys:
                     description: >-
-                      Names of the first 20 keys in the target. Those that lose a value come first. A
-                      long name is cut off.
+                      Parent prefixes of the first keys in the target, at most 20. Those that lose a
+                      value come first. The agent's log names the keys.
                     items:
                       type: string
                     maxItems: 20
@@ -6141,7 +6141,7 @@ spec:
                         x-kubernetes-list-type: atomic
                     type: object
                   secretRef:
-                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_IDENTITY (AGE-SECRET-KEY-1…) or AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                     nullable: true
                     properties:
                       name:
@@ -6255,6 +6255,11 @@ spec:
                 description: When the next backup is due, or was. An hour later the schedule is Stalled.
                 nullable: true
                 type: string
+              keepDaily:
+                description: "Number of days of which a schedule keeps the last backup: spec.keepDaily, or its default."
+                format: int32
+                nullable: true
+                type: integer
               last:
                 description: The last verified backup. A schedule forgets it when its store changes.
                 nullable: true
@@ -6448,16 +6453,16 @@ spec:
                 type: integer
               keep:
                 default: 48
-                description: "Number of this schedule's newest verified backups that are kept, also from before a restore. Older ones are deleted after a new one is verified, unless another keep field keeps them. Default: 48."
+                description: "Number of this schedule's newest verified backups that are kept, also from before a restore. Older ones are deleted after a new one is verified, unless another keep field keeps them. On a full volume they go earlier. Default: 48."
                 format: int32
                 maximum: 10000.0
                 minimum: 1.0
                 type: integer
               keepDaily:
-                description: "Number of days (UTC) of which the last backup is kept, without the changes after it. Default: none."
+                description: "Number of days (UTC) of which the last backup is kept, without the changes after it; 0 for none. Default: 14."
                 format: int32
                 maximum: 10000.0
-                minimum: 1.0
+                minimum: 0.0
                 nullable: true
                 type: integer
               keepDays:
@@ -6644,7 +6649,7 @@ spec:
                         x-kubernetes-list-type: atomic
                     type: object
                   secretRef:
-                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_IDENTITY (AGE-SECRET-KEY-1…) or AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                     nullable: true
                     properties:
                       name:
@@ -6771,6 +6776,11 @@ spec:
                 description: When the next backup is due, or was. An hour later the schedule is Stalled.
                 nullable: true
                 type: string
+              keepDaily:
+                description: "Number of days of which a schedule keeps the last backup: spec.keepDaily, or its default."
+                format: int32
+                nullable: true
+                type: integer
               last:
                 description: The last verified backup. A schedule forgets it when its store changes.
                 nullable: true
@@ -6974,7 +6984,7 @@ spec:
                     description: "Whether all leases and their keys, such as locks and elections, are left out. Default: false."
                     type: boolean
                   file:
-                    description: "File name of the backup, as kubectl quorate backups shows it. Default: that of backupRef, or else the newest one."
+                    description: "File name of the backup, as kubectl quorate backups shows it. Without revision and time, the changes after it are left out. Default: that of backupRef, or else the newest one."
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -6984,7 +6994,7 @@ spec:
                     description: "Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false."
                     type: boolean
                   revision:
-                    description: "Revision of etcd whose state is restored, which needs continuous backups. Default: the state in the snapshot."
+                    description: "Revision of etcd whose state is restored, which needs continuous backups. Default: see time."
                     format: int64
                     minimum: 1.0
                     nullable: true
@@ -7107,7 +7117,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_IDENTITY (AGE-SECRET-KEY-1…) or AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:
@@ -7145,7 +7155,7 @@ spec:
                     pattern: ^[a-z0-9][-a-z0-9]*-[0-9]+$
                     type: string
                   time:
-                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: the state in the snapshot."
+                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: latest, unless revision, file or backupRef names a state."
                     maxLength: 64
                     minLength: 1
                     nullable: true
@@ -7210,7 +7220,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   revision:
-                    description: Its revision, if a revision or a time was asked for.
+                    description: Its revision. It may be absent for the state of the file itself.
                     format: int64
                     nullable: true
                     type: integer
@@ -7318,7 +7328,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_IDENTITY (AGE-SECRET-KEY-1…) or AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:

@@ -94,16 +94,16 @@ spec:
                 type: integer
               keep:
                 default: 48
-                description: "Number of this schedule's newest verified backups that are kept, also from before a restore. Older ones are deleted after a new one is verified, unless another keep field keeps them. Default: 48."
+                description: "Number of this schedule's newest verified backups that are kept, also from before a restore. Older ones are deleted after a new one is verified, unless another keep field keeps them. On a full volume they go earlier. Default: 48."
                 format: int32
                 maximum: 10000.0
                 minimum: 1.0
                 type: integer
               keepDaily:
-                description: "Number of days (UTC) of which the last backup is kept, without the changes after it. Default: none."
+                description: "Number of days (UTC) of which the last backup is kept, without the changes after it; 0 for none. Default: 14."
                 format: int32
                 maximum: 10000.0
-                minimum: 1.0
+                minimum: 0.0
                 nullable: true
                 type: integer
               keepDays:
@@ -290,7 +290,7 @@ spec:
                         x-kubernetes-list-type: atomic
                     type: object
                   secretRef:
-                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_IDENTITY (AGE-SECRET-KEY-1…) or AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                     nullable: true
                     properties:
                       name:
@@ -417,6 +417,11 @@ spec:
                 description: When the next backup is due, or was. An hour later the schedule is Stalled.
                 nullable: true
                 type: string
+              keepDaily:
+                description: "Number of days of which a schedule keeps the last backup: spec.keepDaily, or its default."
+                format: int32
+                nullable: true
+                type: integer
               last:
                 description: The last verified backup. A schedule forgets it when its store changes.
                 nullable: true

@@ -104,7 +104,7 @@ spec:
                     description: "Whether all leases and their keys, such as locks and elections, are left out. Default: false."
                     type: boolean
                   file:
-                    description: "File name of the backup, as kubectl quorate backups shows it. Default: that of backupRef, or else the newest one."
+                    description: "File name of the backup, as kubectl quorate backups shows it. Without revision and time, the changes after it are left out. Default: that of backupRef, or else the newest one."
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -114,7 +114,7 @@ spec:
                     description: "Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false."
                     type: boolean
                   revision:
-                    description: "Revision of etcd whose state is restored, which needs continuous backups. Default: the state in the snapshot."
+                    description: "Revision of etcd whose state is restored, which needs continuous backups. Default: see time."
                     format: int64
                     minimum: 1.0
                     nullable: true
@@ -237,7 +237,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_IDENTITY (AGE-SECRET-KEY-1…) or AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:
@@ -275,7 +275,7 @@ spec:
                     pattern: ^[a-z0-9][-a-z0-9]*-[0-9]+$
                     type: string
                   time:
-                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: the state in the snapshot."
+                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: latest, unless revision, file or backupRef names a state."
                     maxLength: 64
                     minLength: 1
                     nullable: true
@@ -340,7 +340,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   revision:
-                    description: Its revision, if a revision or a time was asked for.
+                    description: Its revision. It may be absent for the state of the file itself.
                     format: int64
                     nullable: true
                     type: integer
@@ -448,7 +448,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_IDENTITY (AGE-SECRET-KEY-1…) or AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:
