@@ -58,7 +58,7 @@ impl Retention {
             |timeline: &&Timeline| timeline.cluster == present.cluster && has_ended(timeline, present);
         let former = catalog.timelines.iter().filter(|one| one.id != present.id).filter(has_ended);
         let timelines: Vec<&Timeline> = former.chain([present]).collect();
-        let is_own = |backup: &&Backup| series.may_delete(backup);
+        let is_own = |backup: &&Backup| may_delete(series, backup);
         let newest_first = timelines.iter().rev().flat_map(|timeline| timeline.backups.iter().rev());
         let (proven, unproven): (Vec<&Backup>, Vec<&Backup>) =
             newest_first.filter(is_own).partition(|one| one.proven);
@@ -104,7 +104,7 @@ impl Retention {
     /// Rules for a full volume, each of which keeps less than the one before: fewer of the recent backups, down to the newest.
     pub(crate) fn with_fewer_recent(self, catalog: &Catalog, series: &Series) -> impl Iterator<Item = Self> {
         let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups);
-        let own = backups.filter(|backup| series.may_delete(backup) && backup.proven);
+        let own = backups.filter(|backup| may_delete(series, backup) && backup.proven);
         let since =
             self.since.map_or(0, |since| own.clone().filter(|backup| backup.made >= since).count() + 1);
         let recent = self.count.max(since).min(own.count());
@@ -133,6 +133,11 @@ impl Retention {
         }
         kept
     }
+}
+
+/// Whether the retention of a series covers a backup.
+pub(crate) fn may_delete(series: &Series, backup: &Backup) -> bool {
+    !backup.lasting && backup.schedule.as_deref() == series.schedule()
 }
 
 /// Whether the cluster of a timeline has ended; one of the same name may run elsewhere. It counts as ended when it has missed two

@@ -4,8 +4,6 @@ use jiff::Timestamp;
 use quorate_etcd::ClusterId;
 use quorate_report::backup::name::{BY, COMPRESSED, END, LASTING, UNPROVEN, precise_stamp};
 
-use crate::timeline::Backup;
-
 /// The snapshots of one cluster. By their names they are in the order of time.
 #[derive(Clone, Debug)]
 pub struct Series {
@@ -36,11 +34,6 @@ impl Series {
 
     pub fn schedule(&self) -> Option<&str> {
         self.schedule.as_deref()
-    }
-
-    /// Whether the retention of this series covers a backup.
-    pub(crate) fn may_delete(&self, backup: &Backup) -> bool {
-        !backup.lasting && backup.schedule == self.schedule
     }
 
     /// The part of a name that names the schedule, `.by-SCHEDULE`; empty without a schedule.

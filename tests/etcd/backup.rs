@@ -479,9 +479,13 @@ async fn a_bucket_is_used_like_a_folder() {
     // What a bucket refuses is told in its own words.
     let wrong = [s3[0], ("AWS_SECRET_ACCESS_KEY", "wrong"), s3[2]];
     for (settings, place, words) in [
-        (&wrong[..], "s3://backups/etcd", "could not list s3://backups/etcd: SignatureDoesNotMatch."),
-        (&s3[..], "s3://none", "could not list s3://none: NoSuchBucket."),
-        (&google[..], "gs://none", "could not list gs://none: NoSuchBucket."),
+        (
+            &wrong[..],
+            "s3://backups/etcd",
+            "could not list s3://backups/etcd: The request signature we calculated",
+        ),
+        (&s3[..], "s3://none", "could not list s3://none: The specified bucket does not exist"),
+        (&google[..], "gs://none", "could not list gs://none: The specified bucket does not exist"),
         (&s3[..], "gs://b", "there are no credentials: set GOOGLE_SERVICE_ACCOUNT_KEY"),
     ] {
         let (code, said) = with_credentials(settings, &["backup", "list", place]);

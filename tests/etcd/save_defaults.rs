@@ -137,7 +137,7 @@ async fn on_a_full_volume_hourly_backups_make_room_for_the_next_one_and_for_one_
 
 #[tokio::test]
 async fn a_large_backup_is_compared_with_a_second_member() {
-    let settings = Settings::of("3.6").members(2).flag("quota-backend-bytes", "4294967296");
+    let settings = Settings::of("3.6").members(2).durable().flag("quota-backend-bytes", "4294967296");
     let (etcd, store) = (Etcd::start(settings).await, TempDir::new().unwrap());
     let mut client = etcd.client().await;
     for number in 0..quick_or_thorough(40, 2060) {

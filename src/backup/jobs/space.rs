@@ -5,7 +5,7 @@ use std::error::Error;
 use std::io;
 
 use crate::catalog::Catalog;
-use crate::retention::{Outdated, Retention};
+use crate::retention::{Outdated, Retention, may_delete};
 use crate::series::Series;
 use crate::store::{Store, StoredFile};
 use crate::timeline::Backup;
@@ -46,7 +46,7 @@ impl Space {
     fn usage(&self, series: &Series) -> Option<Usage> {
         let present = self.catalog.timeline(series.begin())?;
         let timelines = self.catalog.timelines.iter().filter(|one| one.cluster == present.cluster);
-        let own = timelines.flat_map(|one| &one.backups).filter(|backup| series.may_delete(backup));
+        let own = timelines.flat_map(|one| &one.backups).filter(|backup| may_delete(series, backup));
         let all_changes = self.bytes_of(present.pieces.iter().map(|piece| &piece.name));
         // Daily backups are older than all changes.
         let first_change = present.pieces.iter().map(|piece| piece.begins).min().unwrap_or(i64::MAX);
@@ -116,6 +116,7 @@ mod tests {
 
     use jiff::Timestamp;
     use quorate_etcd::ClusterId;
+    use quorate_report::backup::manifest::Manifest;
 
     use super::*;
     use crate::change_log::Piece;
@@ -172,5 +173,25 @@ mod tests {
         assert_eq!(deleted(300), Some(vec![23, 70, 72]));
         assert_eq!(deleted(500), Some(vec![23, 47, 70, 71, 72]));
         assert_eq!(deleted(501), None);
+    }
+
+    #[test]
+    fn the_changes_after_an_hourly_backup_go_with_it_and_the_next_ones_get_space() {
+        let series = series();
+        let changes =
+            |hour: i64| file(Piece::new(&series, hour + 1..=hour + 1, (hour * HOUR + 1) * 1000).name, 500);
+        let snapshots = [1, 2, 3].map(|hour| snapshot(&series, hour, false, 100));
+        let files = [&snapshots[..], &[changes(1), changes(2)]].concat();
+        let mut catalog = Catalog::of(&files);
+        for (backup, revision) in catalog.timelines[0].backups.iter_mut().zip(1..) {
+            backup.manifest = Some(Manifest { revision, ..Manifest::default() });
+        }
+        let space = Space::of(10, &files);
+        let needed = space.needed_for(100, &series);
+        assert_eq!(needed, 610);
+        let rules: Vec<_> = Retention::ALL.with_fewer_recent(&catalog, &series).collect();
+        let rule = space.first_that_frees(needed, &rules, &catalog, &series).unwrap();
+        let Outdated { snapshots: deleted, others, .. } = rule.outdated(&catalog, &series, None);
+        assert_eq!((deleted, others), (vec![snapshots[0].name.clone()], vec![changes(1).name]));
     }
 }
