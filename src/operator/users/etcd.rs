@@ -132,13 +132,13 @@ impl Known {
     /// updated or removed.
     pub(super) async fn sync(
         &mut self,
-        context: &Context,
         members: Members,
         mut wanted: BTreeMap<String, Wanted>,
         kept: &BTreeSet<String>,
         enforcement: &Enforcement,
         recorder: &Recorder<'_>,
     ) -> Result<BTreeMap<String, InEtcd>, Unsynced> {
+        let context = recorder.context;
         let (admin, _) = members.connect().await?;
         let before = admin.auth_revision().await.map(|revision| (members.cluster_id, revision));
         if before.is_none() || before != self.auth_revision.take() {

@@ -553,7 +553,7 @@ async fn change_etcd(
             )
         })
         .collect();
-    Ok(known.sync(context, members, wanted, kept, &Enforcement::of(&cluster.object), recorder).await)
+    Ok(known.sync(members, wanted, kept, &Enforcement::of(&cluster.object), recorder).await)
 }
 
 /// Writes the Secret and the status of a user, and removes its finalizer if it has no access. `unrecorded` is the reason why the
