@@ -3,6 +3,7 @@
 //! **Invariant:** the command that a listing ends with writes no key and no value that the listing did not cover.
 
 mod arguments;
+mod counts;
 mod report;
 mod sides;
 mod undo;
@@ -11,7 +12,7 @@ use quorate_backup::contents::value_of;
 use quorate_backup::jobs::location::Location;
 
 pub(crate) use self::arguments::Arguments;
-pub(crate) use self::report::Counts;
+pub(crate) use self::counts::Counts;
 use self::report::Report;
 use self::sides::KeyComparison;
 pub(crate) use self::sides::Sides;

@@ -9,39 +9,12 @@ use quorate_etcd::bolt::Damage;
 use quorate_etcd::key::escaped;
 
 use super::arguments::Arguments;
+use super::counts::Counts;
 use crate::exit::Exit;
 use crate::terminal;
 
 /// How many keys of each kind are shown.
 const MAX_SHOWN_KEYS: usize = 10;
-
-/// Numbers of keys by their state.
-#[derive(Debug, Default)]
-pub(crate) struct Counts {
-    pub(crate) same: usize,
-    pub(crate) deleted: usize,
-    pub(crate) changed: usize,
-    pub(crate) new: usize,
-    pub(crate) expired: usize,
-}
-
-impl Counts {
-    pub(super) fn is_empty(&self) -> bool {
-        self.same + self.deleted + self.changed + self.new + self.expired == 0
-    }
-
-    pub(super) fn add(&mut self, states: &[KeyState]) {
-        for state in states {
-            *match state {
-                KeyState::Same => &mut self.same,
-                KeyState::Deleted(_) => &mut self.deleted,
-                KeyState::Changed(_) => &mut self.changed,
-                KeyState::New(_) => &mut self.new,
-                KeyState::Expired => &mut self.expired,
-            } += 1;
-        }
-    }
-}
 
 /// The keys of one kind.
 #[derive(Default)]

@@ -11,7 +11,7 @@ use quorate_backup::restore::{Comparison, KeyState, RestoreError};
 use quorate_client::error::{EtcdError, classify};
 use quorate_etcd::key::Key;
 
-use super::report::Counts;
+use super::counts::Counts;
 use crate::backup::location::StoreOptions;
 use crate::backup::schedule::{Schedule, ScheduleChoice};
 use crate::backup::state;

@@ -14,7 +14,8 @@ use quorate_etcd::key::escaped;
 use quorate_report::{counted, grouped};
 
 use super::arguments::Arguments;
-use super::report::{Counts, Report};
+use super::counts::Counts;
+use super::report::Report;
 use crate::backup::state::explain_refusal;
 use crate::backup::time::format_utc;
 use crate::diagnosis::source::checked_snapshot;

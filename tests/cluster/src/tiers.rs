@@ -26,6 +26,8 @@ pub(crate) const TESTS: &[Tests] = &[
             "backup::",
             "hosts::",
             "moments::every_revision",
+            "restore_defaults::",
+            "save_defaults::",
             "snapshots::",
             "stores::",
             "undo::the_last_deletion",
