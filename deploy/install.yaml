@@ -343,13 +343,12 @@ spec:
                       rule: "!has(self.sourceRanges) || size(self.sourceRanges) == 0 || self.type == 'LoadBalancer'"
                 type: object
               auth:
-                default:
-                  enabled: false
+                default: {}
                 description: Access control by etcd's users and roles.
                 properties:
                   enabled:
-                    default: false
-                    description: "Whether etcd's users and roles decide which keys a client may read and write. A client's user is the common name of its certificate. When this is turned on, the operator creates the user root for itself. If they do not exist, it also creates the user and the role <name>-client, which may read and write every key, for the certificate in the Secret <name>-client; it never changes them afterwards. EtcdUsers add further users. When this is turned off, every client with a certificate can read and write everything again, and users and roles are kept. Default: false. An edit takes effect at once and restarts nothing."
+                    description: "Whether etcd's users and roles decide which keys a client may read and write. A client's user is the common name of its certificate. When this is turned on, the operator creates the user root for itself. If they do not exist, it also creates the user and the role <name>-client, which may read and write every key, for the certificate in the Secret <name>-client; it never changes them afterwards. EtcdUsers add further users. When this is turned off, every client with a certificate can read and write everything again, and users and roles are kept. Default: on for a new cluster with access.namespaces or access.namespaceSelectors; otherwise as the cluster or its backup has it. Only false turns auth off. An edit takes effect at once and restarts nothing."
+                    nullable: true
                     type: boolean
                   jwt:
                     description: "Signed tokens for clients that log in with a password, so that a login survives the restart of a member. Default: etcd's simple tokens. An edit restarts the members one at a time."
@@ -414,7 +413,7 @@ spec:
                 - messageExpression: "'compaction.retention ' + self.retention + ' is not a number of revisions. In mode Revision use one such as 10000; mode Disabled compacts nothing.'"
                   rule: self.mode != 'Revision' || self.retention.matches('^[1-9][0-9]{0,14}$')
               deletionProtection:
-                description: "Whether Kubernetes refuses to delete this EtcdCluster and its namespace, by the ValidatingAdmissionPolicies that are installed with the CRDs. Default: false. An edit takes effect at once."
+                description: "Whether Kubernetes refuses to delete this EtcdCluster, its namespace, and the claims of its members and of its backup schedules, by the ValidatingAdmissionPolicies that are installed with the CRDs. Default: false. An edit takes effect at once."
                 type: boolean
               disruption:
                 default:
@@ -3522,7 +3521,7 @@ spec:
                 auth.enabled needs certificates, because their common names are etcd's users,
                 but tls.mode is Disabled. Set auth.enabled to false, or create a new EtcdCluster
                 with tls.mode OperatorManaged.
-              rule: "!self.auth.enabled || self.tls.mode != 'Disabled'"
+              rule: "!has(self.auth.enabled) || !self.auth.enabled || self.tls.mode != 'Disabled'"
             - message: >-
                 access.names are for certificates that the operator creates, and it creates
                 none in this tls.mode. Use the names in your own certificates, and remove
@@ -3557,6 +3556,9 @@ spec:
                 description: "Whether etcd's access control was Enabled or Disabled when last checked, or Unfinished: on, but the client certificate has no user yet; or Fence: on only while a mirror's fence needs it. Absent if neither has used it."
                 nullable: true
                 type: string
+              authRequired:
+                description: Whether the operator keeps auth on, also if spec.auth.enabled is absent.
+                type: boolean
               authority:
                 description: The certificate authorities, in tls.mode OperatorManaged.
                 nullable: true
@@ -4360,7 +4362,7 @@ spec:
             While the cluster has guests, handover cannot be removed, and version and auth
             cannot change. Use goal Take until no guest is left, or goal Give and then delete
             the EtcdCluster.
-          rule: "!has(oldSelf.status) || !has(oldSelf.status.handover) || !has(oldSelf.spec.handover) || (has(self.spec.handover) && self.spec.version == oldSelf.spec.version && self.spec.auth.enabled == oldSelf.spec.auth.enabled && has(self.spec.auth.jwt) == has(oldSelf.spec.auth.jwt))"
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.handover) || !has(oldSelf.spec.handover) || (has(self.spec.handover) && self.spec.version == oldSelf.spec.version && (!has(self.spec.auth.enabled) || self.spec.auth.enabled == (has(oldSelf.spec.auth.enabled) ? oldSelf.spec.auth.enabled : has(oldSelf.status.authRequired))) && has(self.spec.auth.jwt) == has(oldSelf.spec.auth.jwt))"
     served: true
     storage: true
     subresources:
@@ -6330,6 +6332,12 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              protectedClaim:
+                description: >-
+                  The store's claim, which cannot be deleted while the EtcdCluster has
+                  deletionProtection. Only a schedule has it.
+                nullable: true
+                type: string
               reason:
                 description: The reason for the current state.
                 nullable: true
@@ -6851,6 +6859,12 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              protectedClaim:
+                description: >-
+                  The store's claim, which cannot be deleted while the EtcdCluster has
+                  deletionProtection. Only a schedule has it.
+                nullable: true
+                type: string
               reason:
                 description: The reason for the current state.
                 nullable: true
@@ -7814,8 +7828,7 @@ rules:
   - apiGroups: [batch]
     resources: [jobs]
     verbs: [delete]
-  # Any Secret by its name; none can be listed. None is deleted: OwnerReferencesPermissionEnforcement asks for that verb when the members' volumes
-  # become owners of the CA.
+  # Any Secret by its name; none can be listed. Only those of former members are deleted.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, patch, delete]
@@ -8076,16 +8089,25 @@ spec:
         apiVersions: [v1alpha1]
         operations: [CREATE, UPDATE]
         resources: [etcdclusters]
+  variables:
+    - name: hadAuth
+      expression: oldObject != null && oldObject.spec.auth.?enabled.orValue(oldObject.?status.?authRequired.orValue(false))
+    - name: startsWithAuth
+      expression: >-
+        oldObject == null && object.spec.tls.mode != 'Disabled' && !has(object.spec.handover) &&
+        (object.spec.?access.?namespaces.orValue([]).size() > 0 || object.spec.?access.?namespaceSelectors.orValue([]).size() > 0)
+    - name: hasAuth
+      expression: object.spec.auth.?enabled.orValue(variables.hadAuth || variables.startsWithAuth)
   validations:
-    - expression: "!object.spec.auth.enabled || oldObject == null || oldObject.spec.auth.enabled"
+    - expression: "!variables.hasAuth || oldObject == null || variables.hadAuth"
       message: >-
         This is only a notice: auth locks out clients of the HTTP gateway (Patroni, APISIX) and clients without TLS, unless they have a password.
         Before you turn it on, see kubectl quorate users
-    - expression: "!object.spec.auth.enabled || has(object.spec.handover) || !has(object.spec.tls.plain) || !('Peers' in object.spec.tls.plain)"
+    - expression: "!variables.hasAuth || has(object.spec.handover) || !has(object.spec.tls.plain) || !('Peers' in object.spec.tls.plain)"
       message: >-
         This is only a notice: with Peers in spec.tls.plain, a client that reaches port 2382 can read and change all data in spite of auth.
         Remove Peers
-    - expression: "!object.spec.auth.enabled || object.spec.compaction.mode != 'Disabled'"
+    - expression: "!variables.hasAuth || object.spec.compaction.mode != 'Disabled'"
       message: >-
         This is only a notice: with auth only root may compact, so with spec.compaction.mode Disabled the history fills the database.
         Use another mode
@@ -8189,6 +8211,58 @@ spec:
         'spec.deletionProtection of the EtcdCluster ' + params.metadata.name +
         ' is true. To delete this namespace with its volumes, set it to false first.'
 ---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: member-claim-protection.quorate.dev
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: quorate.dev/v1alpha1
+    kind: EtcdCluster
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [DELETE]
+        resources: [persistentvolumeclaims]
+  validations:
+    - expression: >-
+        oldObject.?status.?phase.orValue('') != 'Bound' || namespaceObject.?status.?phase.orValue('') == 'Terminating' ||
+        !(params.?spec.?deletionProtection.orValue(false) && params.?status.?clusterID.hasValue() && params.status.?members.orValue([]).exists(member, member.name == oldObject.metadata.name && !member.?joining.orValue(false)))
+      reason: Forbidden
+      messageExpression: >-
+        'spec.deletionProtection of the EtcdCluster ' + params.metadata.name + ' is true. To delete the volume of a member, set it to false first.'
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: backup-claim-protection.quorate.dev
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: quorate.dev/v1alpha1
+    kind: EtcdBackupSchedule
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [DELETE]
+        resources: [persistentvolumeclaims]
+  validations:
+    - expression: >-
+        oldObject.?status.?phase.orValue('') != 'Bound' || namespaceObject.?status.?phase.orValue('') == 'Terminating' ||
+        !(params.?status.?protectedClaim.orValue('') == oldObject.metadata.name)
+      reason: Forbidden
+      messageExpression: >-
+        'spec.deletionProtection of the EtcdCluster ' + params.spec.clusterRef.name + ' is true. To delete its backups, set it to false first.'
+---
 # Source: quorate/templates/edit-warnings.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -8278,12 +8352,14 @@ spec:
       messageExpression: "object.metadata.name + ': members whose volumes have another class or access mode are replaced'"
     - expression: "!(variables.hasData && variables.new.?podTemplate.?runAsUser != variables.old.?podTemplate.?runAsUser)"
       messageExpression: "object.metadata.name + ': etcd runs as another user, who cannot use its files unless the storage driver applies fsGroup'"
-    - expression: "!(variables.hasData && variables.old.auth.enabled && !variables.new.auth.enabled)"
+    - expression: >-
+        !(variables.hasData && variables.old.auth.?enabled.orValue(oldObject.status.?authRequired.orValue(false)) &&
+        !variables.new.auth.?enabled.orValue(true))
       messageExpression: "object.metadata.name + ': auth is turned off, so every client can read and write all keys'"
     - expression: "!(variables.hasData && variables.new.storage.onDelete == 'Delete' && variables.old.storage.onDelete != 'Delete')"
       messageExpression: "object.metadata.name + ': its volumes will be deleted with it'"
     - expression: "!(variables.hasData && variables.old.?deletionProtection.orValue(false) && !variables.new.?deletionProtection.orValue(false))"
-      messageExpression: "object.metadata.name + ': it is no longer protected from deletion, nor is its namespace'"
+      messageExpression: "object.metadata.name + ': it is no longer protected from deletion, nor are its namespace and its volumes'"
     - expression: "!(variables.hasData && variables.new.state == 'Hibernated' && variables.old.state != 'Hibernated')"
       messageExpression: "object.metadata.name + ': all members stop'"
     - expression: >-
@@ -8522,6 +8598,34 @@ metadata:
     helm.sh/resource-policy: keep
 spec:
   policyName: namespace-protection.quorate.dev
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: member-claim-protection.quorate.dev
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  policyName: member-claim-protection.quorate.dev
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: backup-claim-protection.quorate.dev
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  policyName: backup-claim-protection.quorate.dev
   paramRef:
     selector: {}
     parameterNotFoundAction: Allow

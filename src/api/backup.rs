@@ -252,7 +252,7 @@ pub struct BackupStatus {
     /// The last test whether a backup can be restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
-    /// The store's claim, which cannot be deleted while the EtcdCluster has deletionProtection. Only a schedule has it.
+    /// The store's claim, while the EtcdCluster has deletionProtection. Neither that claim nor the schedule can be deleted then. Only a schedule has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protected_claim: Option<String>,
     /// The reason for the current state.

@@ -34,7 +34,7 @@ async fn a_protected_cluster_is_not_deleted_and_a_deleted_one_comes_back_with_it
         let before = identities(&story.healthy().await);
 
         story.patch(json!({"deletionProtection": false})).await;
-        let unprotected = "kubectl delete pvc --all --dry-run=server";
+        let unprotected = "kubectl delete ebs,pvc --all --dry-run=server";
         eventually("the claims may be deleted", async || try_shell(story, unprotected).await.0.then_some(()))
             .await;
         shell(story, "kubectl delete -f deploy/examples/backup.yaml --cascade=foreground").await;
@@ -61,7 +61,7 @@ async fn a_protected_cluster_is_not_deleted_and_a_deleted_one_comes_back_with_it
 /// The operator still deletes the claim of a member that has left, and with it that member's Secret.
 async fn claims_are_protected(story: &Story) {
     shell(story, "kubectl apply -f deploy/examples/backup.yaml; kubectl wait ebs/main --for=condition=Ready --timeout=4m").await;
-    let (is_deleted, said) = try_shell(story, "kubectl delete pvc --all --wait=false").await;
+    let (is_deleted, said) = try_shell(story, "kubectl delete ebs,pvc --all --wait=false").await;
     assert!(!is_deleted && said.contains("the volume of a member") && said.contains("its backups"), "{said}");
 
     story.patch(json!({"repair": {"keepOldData": "1s"}})).await;

@@ -89,9 +89,14 @@ async fn after_a_weekend_the_store_still_has_the_lost_keys_and_the_backup_that_w
 
 /// Copies a store to a volume that it fills, and saves a backup there. Returns the output, and the names of the files afterwards.
 fn save_on_full_volume(etcd: &Etcd, store: &Path, flags: &str) -> (String, Vec<String>) {
-    let volume = TempDir::new().unwrap();
     let sizes = fs::read_dir(store).unwrap().map(|file| file.unwrap().metadata().unwrap().len());
     let bytes: u64 = sizes.map(|bytes| bytes.next_multiple_of(4096)).sum::<u64>() + 300_000;
+    save_on_volume(etcd, store, flags, bytes)
+}
+
+/// The same with a volume of this size; 0 means no limit.
+fn save_on_volume(etcd: &Etcd, store: &Path, flags: &str, bytes: u64) -> (String, Vec<String>) {
+    let volume = TempDir::new().unwrap();
     let script = format!(
         r#"mount -t tmpfs -o size={bytes} none "$1" && cp "$2"/* "$1" && "$0" backup save "$1" {flags} --endpoints "$3"
         echo "exit $?"; echo files; ls "$1""#
@@ -133,6 +138,32 @@ async fn on_a_full_volume_hourly_backups_make_room_for_the_next_one_and_for_one_
     assert_eq!(deleted("", "exit 2"), [""; 0], "it does not know which days the schedule keeps");
     etcd.fill("/larger/", 400, 10_000).await;
     assert_eq!(deleted(SCHEDULE, "exit 2"), [""; 0], "no backup is deleted in vain");
+}
+
+#[tokio::test]
+async fn on_a_full_volume_the_backups_from_before_a_restore_make_room() {
+    let before = Etcd::start(Settings::of("3.6").flag("initial-cluster-token", "before")).await;
+    let restored = Etcd::start(Settings::of("3.6")).await;
+    let store = TempDir::new().unwrap();
+    for etcd in [&before, &restored] {
+        etcd.fill("/large/", 100, 10_000).await;
+    }
+    let flags = |namespace: &str| format!("{SCHEDULE} --for-namespace={namespace}");
+    let times = ["01", "02", "03"].map(|hour| format!("2026-01-04T{hour}:00:00Z").parse().unwrap());
+    let earlier = backups_at(&before, &flags("db"), store.path(), times);
+    let (output, files) = save_on_full_volume(&restored, store.path(), &flags("db"));
+    assert!(output.ends_with("exit 0"), "{output}");
+    assert_eq!(earlier.iter().map(|name| files.contains(name)).collect::<Vec<_>>(), [false, true, true]);
+    let (output, files) = save_on_full_volume(&restored, store.path(), &flags("other"));
+    assert!(output.ends_with("exit 2") && files.len() == 3, "{output}");
+}
+
+#[tokio::test]
+async fn a_volume_that_reports_no_size_is_not_full() {
+    let (etcd, store) = (Etcd::start(Settings::of("3.6")).await, TempDir::new().unwrap());
+    backups_at(&etcd, SCHEDULE, store.path(), [1, 2, 3].map(hours_ago));
+    let (output, files) = save_on_volume(&etcd, store.path(), SCHEDULE, 0);
+    assert!(output.ends_with("exit 0") && files.len() == 4, "{output}");
 }
 
 #[tokio::test]

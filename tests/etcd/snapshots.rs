@@ -153,6 +153,8 @@ async fn a_member_gets_auth_as_its_spec_says_and_leases_only_if_wanted() {
         let kept = ["--quota=100000000", "--kept-auth-user=other"];
         let (_, output) = fetch(&on, &file, &kept);
         assert!(output.contains("Auth is on.") && output.contains("The user other has no role"), "{output}");
+        let (code, output) = fetch(&on, &file, &["--quota=100000000", "--refuse-auth"]);
+        assert!(code == Some(2) && output.contains("set spec.auth.enabled"), "{output}");
         let (_, output) = fetch(&off, &file, &kept);
         assert!(output.contains("Auth is off."), "{output}");
 

@@ -11,6 +11,7 @@ use quorate_plan::actions::finding::Finding;
 use quorate_plan::actions::reason::ClusterReason;
 use quorate_plan::actions::{Ensure, Plan, Step};
 use quorate_plan::desired::Desired;
+use quorate_plan::installation::Installation;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::pod::template_hash;
 use quorate_plan::manifests::volume::{VolumeRecord, record};
@@ -318,6 +319,37 @@ fn auth_is_turned_off_only_by_a_written_false_or_after_its_fence() {
     assert!(turns_off(off(), Auth::On) && !turns_off(json!({}), Auth::On));
     assert!(!turns_off(off(), Auth::ForFence) && !turns_off(json!({}), Auth::ForFence));
     assert!(turns_off(json!({}), Auth::LeftByFence));
+}
+
+#[test]
+fn a_new_cluster_with_tenants_gets_auth_and_any_other_keeps_what_it_has() {
+    let access = json!({"namespaces": [{"name": "shop", "prefixes": ["/shop/"]}]});
+    let desired = |spec: &Value, status: Value| {
+        let object = json!({"metadata": {"name": "main"}, "spec": spec, "status": status});
+        Desired::of(&serde_json::from_value(object).unwrap(), &Installation::of("quorate:test")).unwrap()
+    };
+    let tenants = json!({"access": access});
+    let written_off = json!({"access": access, "auth": {"enabled": false}});
+    for (spec, status, is_wanted) in [
+        (&tenants, Value::Null, true),
+        (&json!({}), Value::Null, false),
+        (&json!({"access": access, "tls": {"mode": "Disabled"}}), Value::Null, false),
+        (&tenants, json!({"clusterID": "c1"}), false),
+        (&tenants, json!({"clusterID": "c1", "auth": "Fence"}), false),
+        (&json!({}), json!({"clusterID": "c1", "auth": "Enabled"}), true),
+        (&json!({}), json!({"clusterID": "c1", "auth": "Disabled", "authRequired": true}), true),
+        (&written_off, json!({"clusterID": "c1", "auth": "Enabled", "authRequired": true}), false),
+    ] {
+        assert_eq!(desired(spec, status.clone()).wants_auth, is_wanted, "{spec} {status}");
+    }
+
+    let is_recorded = |adopted: Option<&str>| {
+        let mut found = healthy();
+        found.record.bootstrap.as_mut().unwrap().adopted = adopted.map(str::to_owned);
+        let new = desired(&tenants, Value::Null);
+        status(&EtcdClusterStatus::default(), &new, &found, &[], Timestamp::UNIX_EPOCH).auth_required
+    };
+    assert!(is_recorded(None) && !is_recorded(Some("earlier")));
 }
 
 #[test]

@@ -129,8 +129,8 @@ pub struct AuthSpec {
     /// it also creates the user and the role <name>-client, which may read and write every key, for the certificate in
     /// the Secret <name>-client; it never changes them afterwards. EtcdUsers add further users. When this is
     /// turned off, every client with a certificate can read and write everything again, and users and roles are kept.
-    /// Default: on for a new cluster with access.namespaces or access.namespaceSelectors; otherwise as the cluster or its
-    /// backup has it. Only false turns auth off. An edit takes effect at once and restarts nothing.
+    /// Default: on for a new cluster with access.namespaces or access.namespaceSelectors; otherwise as the cluster, its
+    /// backup or its adopted volumes have it. Only false turns auth off. An edit takes effect at once and restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
     /// Signed tokens for clients that log in with a password, so that a login survives the restart of a member. Default: etcd's

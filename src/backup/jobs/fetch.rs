@@ -44,6 +44,8 @@ pub struct RestoredMember {
     pub auth_user: Option<String>,
     /// The user of applications, if auth stays on where the backup has it for more than a fence.
     pub kept_auth_user: Option<String>,
+    /// Whether a backup with auth is refused, because the user has to decide about it.
+    pub refuses_auth: bool,
     /// Auth stays on if a mirror's fence in the backup has turned it on for this user.
     pub fence_user: Option<String>,
     /// The last revision of the data that are discarded.
@@ -53,16 +55,20 @@ pub struct RestoredMember {
 
 impl RestoredMember {
     /// The auth that the restored data get; `None` if it stays exactly as it is.
-    fn auth_for(&self, backup: &Snapshot) -> Option<Auth> {
+    fn auth_for(&self, backup: &Snapshot) -> Result<Option<Auth>, JobError> {
         let fence_users: Vec<&str> =
             backup.contents.own_keys.iter().filter_map(|key| fence_auth_user(key)).collect();
         let has_own_auth = backup.metadata.auth_enabled && fence_users.is_empty();
-        match (&self.auth_user, &self.kept_auth_user, &self.fence_user) {
+        if has_own_auth && self.refuses_auth {
+            let what = "the backup has auth on: set spec.auth.enabled to true, for which the operator's certificate must be named root, or to false";
+            return Err(JobError::Refused(what.to_owned()));
+        }
+        Ok(match (&self.auth_user, &self.kept_auth_user, &self.fence_user) {
             (Some(user), ..) => Some(Auth::On { user: user.clone() }),
             (_, Some(user), _) if has_own_auth => Some(Auth::On { user: user.clone() }),
             (.., Some(user)) if fence_users.contains(&user.as_str()) => None,
             _ => Some(Auth::Off),
-        }
+        })
     }
 }
 
@@ -173,7 +179,7 @@ impl FetchJob<'_> {
             return Err(JobError::Refused(what));
         }
         let member = self.member.as_ref();
-        let auth = member.and_then(|member| member.auth_for(base));
+        let auth = member.map_or(Ok(None), |member| member.auth_for(base))?;
         let edits = Edits { drop_leases: self.drop_leases, drop_alarms: member.is_some(), auth };
         // History and free pages may be what fills the database, and a rebuild leaves them out.
         let is_large = member.is_some_and(|member| base.bytes > member.quota / 5 * 4);

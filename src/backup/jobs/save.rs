@@ -172,7 +172,7 @@ impl SaveJob<'_> {
             let catalog = self.delete_outdated_before(&series).await?;
             let bytes = self.expected_bytes(status.db_size().unsigned_abs(), &catalog, &series);
             let bytes = bytes.saturating_mul(space_factor);
-            let has_space = self.make_space(&series, bytes).await;
+            let has_space = self.make_space(&series, bytes, source.has_quorum).await;
             match self.save_from(source, id, &series, catalog).await {
                 Ok(manifest) => return Ok((series, manifest)),
                 Err(error) if !is_storage_full(&error) => return Err(error),
@@ -318,7 +318,7 @@ impl SaveJob<'_> {
 
     /// Deletes backups early if a volume has no space for a snapshot of this size, but none if even that would not be enough. Returns
     /// whether there is space.
-    async fn make_space(&self, series: &Series, snapshot_bytes: u64) -> bool {
+    async fn make_space(&self, series: &Series, snapshot_bytes: u64, has_quorum: bool) -> bool {
         let store = &self.place.store;
         if self.place.name.is_some() {
             return true;
@@ -331,40 +331,61 @@ impl SaveJob<'_> {
         let Ok(catalog) = &mut Catalog::read(store, |cluster| cluster == self.settings.cluster).await else {
             return false;
         };
-        for (series, rules) in self.rules_for_full_volume(catalog, series) {
-            // If the changes until the next backup cannot fit, the snapshot still may.
-            let find = |needed| space.first_that_frees(needed, &rules, catalog, &series);
-            let Some(rule) = find(needed).or_else(|| find(snapshot_bytes)) else { continue };
-            let is_early = self.retention.is_none() || rules.first() != Some(&rule);
-            if is_early && !rule.outdated(catalog, &series, None).snapshots.is_empty() {
-                (self.settings.report)(Event::Full(self.place.here()));
-            }
-            if let Err(error) = self.delete_outdated(catalog, &series, rule, None).await {
-                (self.settings.report)(Event::NotDeleted(error));
-            }
-            return true;
+        let deletable = self.deletable_series(catalog, series);
+        let retention = self.retention().unwrap_or(Retention::ALL);
+        let fewer_recent = |bytes| {
+            deletable.iter().find_map(|series| {
+                let rules: Vec<_> = retention.with_fewer_recent(catalog, series).collect();
+                Some((series, space.first_that_frees(bytes, &rules, catalog, series)?))
+            })
+        };
+        // A backup that is saved by hand does not know which days the schedules keep. One without quorum will be unverified.
+        let fewer_days = || {
+            let rules: Vec<_> = self.retention().into_iter().flat_map(Retention::with_fewer_days).collect();
+            let frees =
+                |series| Some((series, space.first_that_frees(snapshot_bytes, &rules, catalog, series)?));
+            if has_quorum { deletable.iter().find_map(frees) } else { None }
+        };
+        // If the changes until the next backup cannot fit, the snapshot still may.
+        let found = fewer_recent(needed).or_else(|| fewer_recent(snapshot_bytes)).or_else(fewer_days);
+        let Some((thinned, rule)) = found else { return false };
+        let usual = self.retention().map_or_default(|usual| usual.outdated(catalog, series, None).snapshots);
+        if rule.outdated(catalog, thinned, None).snapshots.iter().any(|file| !usual.contains(file)) {
+            (self.settings.report)(Event::Full(self.place.here()));
         }
-        false
+        if let Err(error) = self.delete_outdated(catalog, thinned, rule, None).await {
+            (self.settings.report)(Event::NotDeleted(error));
+        }
+        true
     }
 
-    /// Whose backups may go on a full volume, and the rules for that. A backup that is saved by hand does not know what the schedules
-    /// keep, so it leaves the last backup of every day.
-    fn rules_for_full_volume(&self, catalog: &Catalog, series: &Series) -> Vec<(Series, Vec<Retention>)> {
-        if let Some(retention) = self.retention() {
-            let rules = retention.with_fewer_recent(catalog, series).chain(retention.with_fewer_days());
-            return vec![(series.clone(), rules.collect())];
-        }
-        if !self.lasting || self.members_differ() {
+    /// The series whose backups may go on a full volume, the oldest first. An earlier cluster ID of the same name and namespace has
+    /// ended, as after a restore.
+    fn deletable_series(&self, catalog: &Catalog, series: &Series) -> Vec<Series> {
+        if self.members_differ() || (self.retention.is_none() && !self.lasting) {
             return Vec::new();
         }
-        let backups = catalog.timeline(series.begin()).into_iter().flat_map(|timeline| &timeline.backups);
-        let schedules: BTreeSet<&str> = backups.filter_map(|backup| backup.schedule.as_deref()).collect();
-        let with_rules = |schedule| {
-            let series = series.clone().of_schedule(Some(schedule));
-            let rules = Retention::ALL.with_fewer_recent(catalog, &series).collect();
-            (series, rules)
+        let namespace = self.settings.namespace.as_deref();
+        let present = catalog.timeline(series.begin());
+        let is_earlier = |timeline: &&Timeline| {
+            namespace.is_some()
+                && timeline.namespace() == namespace
+                && present.is_none_or(|present| Some(timeline.last_seen()) < present.began())
         };
-        schedules.into_iter().map(with_rules).collect()
+        let mut deletable = Vec::new();
+        for timeline in catalog.timelines.iter().filter(is_earlier).chain(present) {
+            let Ok(id) = timeline.id.parse() else { continue };
+            let of_timeline = self.settings.series(id);
+            if self.retention.is_some() {
+                deletable.push(of_timeline);
+            } else {
+                let schedules = timeline.backups.iter().filter_map(|backup| backup.schedule.as_deref());
+                let schedules: BTreeSet<&str> = schedules.collect();
+                deletable
+                    .extend(schedules.into_iter().map(|name| of_timeline.clone().of_schedule(Some(name))));
+            }
+        }
+        deletable
     }
 
     /// Deletes the outdated files. A file that cannot be deleted does not stop the others, and the first error is returned.

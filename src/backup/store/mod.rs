@@ -256,11 +256,11 @@ impl Store {
         Ok((!is_packed_file(&path)).then_some(path))
     }
 
-    /// The free bytes of a directory's file system.
+    /// The free bytes of a directory's file system, if that reports a size.
     pub(crate) fn free_bytes(&self) -> Option<u64> {
         let Backend::Directory(directory) = &self.backend else { return None };
         let file_system = rustix::fs::statvfs(directory).ok()?;
-        Some(file_system.f_bavail.saturating_mul(file_system.f_frsize))
+        (file_system.f_blocks > 0).then(|| file_system.f_bavail.saturating_mul(file_system.f_frsize))
     }
 
     /// The size of a file; `None` if it does not exist.

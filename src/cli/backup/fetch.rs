@@ -72,6 +72,9 @@ struct Member {
     /// Auth stays on if the backup has it, and this is then the user of applications.
     #[arg(long, hide = true, requires = "quota")]
     kept_auth_user: Option<String>,
+    /// Refuse a backup that has auth on.
+    #[arg(long, hide = true, requires = "quota")]
+    refuse_auth: bool,
     /// The cluster is a mirror's site. Auth stays on if the backup has a fence that has turned it on for this user.
     #[arg(long, hide = true, requires = "quota")]
     fence_user: Option<String>,
@@ -129,6 +132,7 @@ impl Fetch {
             volume,
             auth_user,
             kept_auth_user,
+            refuse_auth: refuses_auth,
             fence_user,
             above,
             raise_to,
@@ -141,6 +145,7 @@ impl Fetch {
             volume,
             auth_user,
             kept_auth_user,
+            refuses_auth,
             fence_user,
             above,
             raise_to,

@@ -64,6 +64,9 @@ fn fetch_flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Ve
     let text = |number: Option<i64>| number.map(|number| number.to_string());
     // Otherwise the backup of the only other cluster in the store would be taken.
     let cluster = from.cluster.clone().or_else(|| from.or_empty.then(|| desired.name.clone()));
+    let is_auth_open = desired.spec.auth.enabled.is_none() && !desired.wants_auth && desired.tls();
+    // Without auth, the user's own certificate for the operator may have any name.
+    let has_root = desired.secrets().is_none();
     let valued = [
         ("for", Some(desired.version.minor.text().to_owned())),
         ("file", file.cloned()),
@@ -77,11 +80,7 @@ fn fetch_flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Ve
         ("quota", Some(desired.quota_bytes.to_string())),
         ("volume", parse_bytes(&desired.volume_size()).ok().map(|bytes| bytes.to_string())),
         ("auth-user", desired.wants_auth.then(|| names::client_certificate(&desired.name))),
-        (
-            "kept-auth-user",
-            (desired.spec.auth.enabled.is_none() && !desired.wants_auth && desired.tls())
-                .then(|| names::client_certificate(&desired.name)),
-        ),
+        ("kept-auth-user", (is_auth_open && has_root).then(|| names::client_certificate(&desired.name))),
         (
             "fence-user",
             (desired.is_mirror_site && desired.tls()).then(|| names::client_certificate(&desired.name)),
@@ -91,6 +90,7 @@ fn fetch_flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Ve
     ];
     let switches = [
         ("drop-leases", from.drop_leases),
+        ("refuse-auth", is_auth_open && !has_root),
         ("member-file", from.member_file),
         ("or-empty", from.or_empty),
         ("new-cluster", desired.is_new),

@@ -147,7 +147,10 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
         running: before.version.as_ref().and_then(|version| version.running.clone()),
         ..desired.release.recorded()
     });
-    status.auth_required = desired.wants_auth;
+    // The default for a new cluster does not apply to adopted data, whose clients it might lock out.
+    let adopts =
+        desired.is_new && record.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopted.is_some());
+    status.auth_required = desired.spec.auth.enabled.unwrap_or(desired.wants_auth && !adopts);
     status.next_serial = record.cluster_id.map(|_| record.next_serial);
     status.grown_quota = record.grown_quota.and_then(|bytes| i64::try_from(bytes).ok());
     if before.cluster_id.is_some() && record.cluster_id.is_none() {

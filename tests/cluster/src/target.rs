@@ -102,7 +102,9 @@ mod tests {
     #[test]
     fn this_test_is_among_the_outputs_of_the_workspace() {
         let program = std::env::current_exe().unwrap();
-        let target = program.ancestors().find(|folder| folder.join("CACHEDIR.TAG").exists()).unwrap();
+        // cargo writes no CACHEDIR.TAG into a directory that exists already.
+        let profile = program.ancestors().find(|folder| folder.join(".cargo-lock").exists()).unwrap();
+        let target = profile.parent().unwrap();
         assert!(workspace_outputs(target).iter().any(|folder| program.starts_with(folder)), "{program:?}");
     }
 }

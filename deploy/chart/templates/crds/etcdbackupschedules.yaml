@@ -475,6 +475,12 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              protectedClaim:
+                description: >-
+                  The store's claim, which cannot be deleted while the EtcdCluster has
+                  deletionProtection. Only a schedule has it.
+                nullable: true
+                type: string
               reason:
                 description: The reason for the current state.
                 nullable: true

@@ -348,13 +348,12 @@ spec:
                       rule: "!has(self.sourceRanges) || size(self.sourceRanges) == 0 || self.type == 'LoadBalancer'"
                 type: object
               auth:
-                default:
-                  enabled: false
+                default: {}
                 description: Access control by etcd's users and roles.
                 properties:
                   enabled:
-                    default: false
-                    description: "Whether etcd's users and roles decide which keys a client may read and write. A client's user is the common name of its certificate. When this is turned on, the operator creates the user root for itself. If they do not exist, it also creates the user and the role <name>-client, which may read and write every key, for the certificate in the Secret <name>-client; it never changes them afterwards. EtcdUsers add further users. When this is turned off, every client with a certificate can read and write everything again, and users and roles are kept. Default: false. An edit takes effect at once and restarts nothing."
+                    description: "Whether etcd's users and roles decide which keys a client may read and write. A client's user is the common name of its certificate. When this is turned on, the operator creates the user root for itself. If they do not exist, it also creates the user and the role <name>-client, which may read and write every key, for the certificate in the Secret <name>-client; it never changes them afterwards. EtcdUsers add further users. When this is turned off, every client with a certificate can read and write everything again, and users and roles are kept. Default: on for a new cluster with access.namespaces or access.namespaceSelectors; otherwise as the cluster or its backup has it. Only false turns auth off. An edit takes effect at once and restarts nothing."
+                    nullable: true
                     type: boolean
                   jwt:
                     description: "Signed tokens for clients that log in with a password, so that a login survives the restart of a member. Default: etcd's simple tokens. An edit restarts the members one at a time."
@@ -419,7 +418,7 @@ spec:
                 - messageExpression: "'compaction.retention ' + self.retention + ' is not a number of revisions. In mode Revision use one such as 10000; mode Disabled compacts nothing.'"
                   rule: self.mode != 'Revision' || self.retention.matches('^[1-9][0-9]{0,14}$')
               deletionProtection:
-                description: "Whether Kubernetes refuses to delete this EtcdCluster and its namespace, by the ValidatingAdmissionPolicies that are installed with the CRDs. Default: false. An edit takes effect at once."
+                description: "Whether Kubernetes refuses to delete this EtcdCluster, its namespace, and the claims of its members and of its backup schedules, by the ValidatingAdmissionPolicies that are installed with the CRDs. Default: false. An edit takes effect at once."
                 type: boolean
               disruption:
                 default:
@@ -3527,7 +3526,7 @@ spec:
                 auth.enabled needs certificates, because their common names are etcd's users,
                 but tls.mode is Disabled. Set auth.enabled to false, or create a new EtcdCluster
                 with tls.mode OperatorManaged.
-              rule: "!self.auth.enabled || self.tls.mode != 'Disabled'"
+              rule: "!has(self.auth.enabled) || !self.auth.enabled || self.tls.mode != 'Disabled'"
             - message: >-
                 access.names are for certificates that the operator creates, and it creates
                 none in this tls.mode. Use the names in your own certificates, and remove
@@ -3562,6 +3561,9 @@ spec:
                 description: "Whether etcd's access control was Enabled or Disabled when last checked, or Unfinished: on, but the client certificate has no user yet; or Fence: on only while a mirror's fence needs it. Absent if neither has used it."
                 nullable: true
                 type: string
+              authRequired:
+                description: Whether the operator keeps auth on, also if spec.auth.enabled is absent.
+                type: boolean
               authority:
                 description: The certificate authorities, in tls.mode OperatorManaged.
                 nullable: true
@@ -4365,7 +4367,7 @@ spec:
             While the cluster has guests, handover cannot be removed, and version and auth
             cannot change. Use goal Take until no guest is left, or goal Give and then delete
             the EtcdCluster.
-          rule: "!has(oldSelf.status) || !has(oldSelf.status.handover) || !has(oldSelf.spec.handover) || (has(self.spec.handover) && self.spec.version == oldSelf.spec.version && self.spec.auth.enabled == oldSelf.spec.auth.enabled && has(self.spec.auth.jwt) == has(oldSelf.spec.auth.jwt))"
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.handover) || !has(oldSelf.spec.handover) || (has(self.spec.handover) && self.spec.version == oldSelf.spec.version && (!has(self.spec.auth.enabled) || self.spec.auth.enabled == (has(oldSelf.spec.auth.enabled) ? oldSelf.spec.auth.enabled : has(oldSelf.status.authRequired))) && has(self.spec.auth.jwt) == has(oldSelf.spec.auth.jwt))"
     served: true
     storage: true
     subresources:
