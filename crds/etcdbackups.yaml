@@ -394,8 +394,8 @@ spec:
                 type: integer
               protectedClaim:
                 description: >-
-                  The store's claim, which cannot be deleted while the EtcdCluster has
-                  deletionProtection. Only a schedule has it.
+                  The store's claim, while the EtcdCluster has deletionProtection. Neither that
+                  claim nor the schedule can be deleted then. Only a schedule has it.
                 nullable: true
                 type: string
               reason:

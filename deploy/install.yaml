@@ -347,7 +347,7 @@ spec:
                 description: Access control by etcd's users and roles.
                 properties:
                   enabled:
-                    description: "Whether etcd's users and roles decide which keys a client may read and write. A client's user is the common name of its certificate. When this is turned on, the operator creates the user root for itself. If they do not exist, it also creates the user and the role <name>-client, which may read and write every key, for the certificate in the Secret <name>-client; it never changes them afterwards. EtcdUsers add further users. When this is turned off, every client with a certificate can read and write everything again, and users and roles are kept. Default: on for a new cluster with access.namespaces or access.namespaceSelectors; otherwise as the cluster or its backup has it. Only false turns auth off. An edit takes effect at once and restarts nothing."
+                    description: "Whether etcd's users and roles decide which keys a client may read and write. A client's user is the common name of its certificate. When this is turned on, the operator creates the user root for itself. If they do not exist, it also creates the user and the role <name>-client, which may read and write every key, for the certificate in the Secret <name>-client; it never changes them afterwards. EtcdUsers add further users. When this is turned off, every client with a certificate can read and write everything again, and users and roles are kept. Default: on for a new cluster with access.namespaces or access.namespaceSelectors; otherwise as the cluster, its backup or its adopted volumes have it. Only false turns auth off. An edit takes effect at once and restarts nothing."
                     nullable: true
                     type: boolean
                   jwt:
@@ -6334,8 +6334,8 @@ spec:
                 type: integer
               protectedClaim:
                 description: >-
-                  The store's claim, which cannot be deleted while the EtcdCluster has
-                  deletionProtection. Only a schedule has it.
+                  The store's claim, while the EtcdCluster has deletionProtection. Neither that
+                  claim nor the schedule can be deleted then. Only a schedule has it.
                 nullable: true
                 type: string
               reason:
@@ -6861,8 +6861,8 @@ spec:
                 type: integer
               protectedClaim:
                 description: >-
-                  The store's claim, which cannot be deleted while the EtcdCluster has
-                  deletionProtection. Only a schedule has it.
+                  The store's claim, while the EtcdCluster has deletionProtection. Neither that
+                  claim nor the schedule can be deleted then. Only a schedule has it.
                 nullable: true
                 type: string
               reason:
@@ -8180,11 +8180,16 @@ spec:
       - apiGroups: [quorate.dev]
         apiVersions: [v1alpha1]
         operations: [DELETE]
-        resources: [etcdclusters]
+        resources: [etcdclusters, etcdbackupschedules]
   validations:
     - expression: "!oldObject.?spec.?deletionProtection.orValue(false) || namespaceObject.?status.?phase.orValue('') == 'Terminating'"
       reason: Forbidden
       message: spec.deletionProtection is true. To delete this EtcdCluster, set it to false first.
+    - expression: "!oldObject.?status.?protectedClaim.hasValue() || namespaceObject.?status.?phase.orValue('') == 'Terminating'"
+      reason: Forbidden
+      messageExpression: >-
+        'spec.deletionProtection of the EtcdCluster ' + oldObject.spec.clusterRef.name + ' is true. To delete the schedule that protects the claim ' +
+        oldObject.status.protectedClaim + ', set it to false first. To stop backups, set spec.paused in the schedule.'
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1

@@ -97,6 +97,8 @@ fn save_on_full_volume(etcd: &Etcd, store: &Path, flags: &str) -> (String, Vec<S
 /// The same with a volume of this size; 0 means no limit.
 fn save_on_volume(etcd: &Etcd, store: &Path, flags: &str, bytes: u64) -> (String, Vec<String>) {
     let volume = TempDir::new().unwrap();
+    // etcd reports the size of its last commit, and a snapshot forces one.
+    etcd.snapshot(text(&volume.path().join("hidden-by-the-mount.db")));
     let script = format!(
         r#"mount -t tmpfs -o size={bytes} none "$1" && cp "$2"/* "$1" && "$0" backup save "$1" {flags} --endpoints "$3"
         echo "exit $?"; echo files; ls "$1""#

@@ -290,7 +290,8 @@ async fn a_promotion_leaves_auth_on_that_no_fence_has_turned_on() {
 async fn the_agent_turns_its_auth_off_when_the_mirror_is_narrowed() {
     let (pair, mut file) = as_root().await;
     pair.target.client().await.auth_disable().await.unwrap();
-    let has_auth = async || is_on(&pair.target.client().await).await.unwrap();
+    let stranger = pair.target.etcd.dial(pair.target.etcd.address(0), None).await.unwrap();
+    let has_auth = async || is_on(&stranger).await.unwrap();
     file.change(|config| config.sites.iter_mut().for_each(|site| site.fence_auth = FenceAuth::OnAndOff));
     let agent = Mirror::by_file(&file.path());
     until("the fence has turned auth on", has_auth).await;
@@ -300,6 +301,10 @@ async fn the_agent_turns_its_auth_off_when_the_mirror_is_narrowed() {
         config.mappings = vec![["a", "b"].map(|site| (site.to_owned(), "/k/".to_owned())).into()];
         config.sites.iter_mut().for_each(|site| site.fence_auth = FenceAuth::OnlyOff);
     });
+    let fence = MirrorId::new("default").unwrap().key("fence");
     until("auth is off", async || !has_auth().await).await;
-    until("the fence is lifted", async || own(&pair.target, "fence").await.is_none()).await;
+    until("the fence is lifted", async || {
+        stranger.kv_client().get(fence.clone(), None).await.unwrap().count() == 0
+    })
+    .await;
 }

@@ -97,7 +97,10 @@ pub(crate) fn before_auth_change(world: &mut World, change: &AuthChange) {
     }
 
     if matches!(change, AuthChange::AddUser(..)) {
-        let is_new = world.users.ever_marked.insert(name.clone());
+        // A revocation adds a number to the name of an existing user.
+        let is_same_user = |other: &String| other.split('/').take(2).eq(name.split('/').take(2));
+        let is_new = !world.users.ever_marked.iter().any(is_same_user);
+        world.users.ever_marked.insert(name.clone());
         if is_new && !world.users.etcd.is_enabled {
             world.violate("U-12 enforcement", &format!("adds {name} while auth is off"));
         }
