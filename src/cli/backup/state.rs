@@ -84,9 +84,9 @@ pub(crate) async fn fetch_snapshot(
     let choice = choice.map_err(|refusal| {
         let lacks_revision = matches!((request.target, &refusal), (Target::Revision(_), Refusal::NotKept(_)));
         let error = explain_refusal(place, &catalog, request, refusal);
-        match alternative.filter(|_| lacks_revision) {
-            Some(alternative) => Problem::Other(format!("{error} {alternative}")).into(),
-            None => error,
+        match alternative {
+            Some(alternative) if lacks_revision => Problem::Other(format!("{error} {alternative}")).into(),
+            Some(_) | None => error,
         }
     })?;
     if choice.revision.is_some() && !output.is_json() {
@@ -118,7 +118,10 @@ pub(super) fn describe_later_state(choice: &Choice, request: &Request) -> Option
 
 /// A sentence about revisions that the store knows of, if the last state that can be restored lacks them.
 pub(super) fn describe_gap(catalog: &Catalog, choice: &Choice, request: &Request) -> Option<String> {
-    let (timeline, backup) = catalog.holder(&choice.file).filter(|_| request.target.is_last_state())?;
+    if !request.target.is_last_state() {
+        return None;
+    }
+    let (timeline, backup) = catalog.holder(&choice.file)?;
     let last = choice.revision.or(backup.revision())?;
     let highest = timeline.highest();
     (highest > last).then(|| {
