@@ -8181,15 +8181,18 @@ spec:
         apiVersions: [v1alpha1]
         operations: [DELETE]
         resources: [etcdclusters, etcdbackupschedules]
+  variables:
+    - name: deleted
+      expression: dyn(oldObject)
   validations:
-    - expression: "!oldObject.?spec.?deletionProtection.orValue(false) || namespaceObject.?status.?phase.orValue('') == 'Terminating'"
+    - expression: "!variables.deleted.?spec.?deletionProtection.orValue(false) || namespaceObject.?status.?phase.orValue('') == 'Terminating'"
       reason: Forbidden
       message: spec.deletionProtection is true. To delete this EtcdCluster, set it to false first.
-    - expression: "!oldObject.?status.?protectedClaim.hasValue() || namespaceObject.?status.?phase.orValue('') == 'Terminating'"
+    - expression: "!variables.deleted.?status.?protectedClaim.hasValue() || namespaceObject.?status.?phase.orValue('') == 'Terminating'"
       reason: Forbidden
       messageExpression: >-
-        'spec.deletionProtection of the EtcdCluster ' + oldObject.spec.clusterRef.name + ' is true. To delete the schedule that protects the claim ' +
-        oldObject.status.protectedClaim + ', set it to false first. To stop backups, set spec.paused in the schedule.'
+        'spec.deletionProtection of the EtcdCluster ' + variables.deleted.spec.clusterRef.name + ' is true. To delete the schedule that protects the claim ' +
+        variables.deleted.status.protectedClaim + ', set it to false first. To stop backups, set spec.paused in the schedule.'
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -8364,7 +8367,7 @@ spec:
     - expression: "!(variables.hasData && variables.new.storage.onDelete == 'Delete' && variables.old.storage.onDelete != 'Delete')"
       messageExpression: "object.metadata.name + ': its volumes will be deleted with it'"
     - expression: "!(variables.hasData && variables.old.?deletionProtection.orValue(false) && !variables.new.?deletionProtection.orValue(false))"
-      messageExpression: "object.metadata.name + ': it is no longer protected from deletion, nor are its namespace and its volumes'"
+      messageExpression: "object.metadata.name + ': it is no longer protected from deletion, nor are its namespace, its volumes and those of its backups'"
     - expression: "!(variables.hasData && variables.new.state == 'Hibernated' && variables.old.state != 'Hibernated')"
       messageExpression: "object.metadata.name + ': all members stop'"
     - expression: >-

@@ -64,7 +64,7 @@ async fn claims_are_protected(story: &Story) {
     let (is_deleted, said) = try_shell(story, "kubectl delete ebs,pvc --all --wait=false").await;
     assert!(!is_deleted && said.contains("the volume of a member") && said.contains("its backups"), "{said}");
 
-    story.patch(json!({"repair": {"keepOldData": "1s"}})).await;
+    story.patch(json!({"repair": {"keepOldData": "10s"}})).await;
     shell(story, "quorate replace main main-0 --wait").await;
     shell(story, "kubectl wait pvc/main-0 secret/main-0-tls --for=delete --timeout=4m").await;
     story.healthy().await;

@@ -17,17 +17,21 @@ spec:
         apiVersions: [v1alpha1]
         operations: [DELETE]
         resources: [etcdclusters, etcdbackupschedules]
+  variables:
+    {{- /* Each of the two kinds lacks the other one's fields. */}}
+    - name: deleted
+      expression: dyn(oldObject)
   validations:
     {{- /* A namespace that is being deleted loses its volumes anyway, and must be gone before Git can create it again. */}}
-    - expression: "!oldObject.?spec.?deletionProtection.orValue(false) || namespaceObject.?status.?phase.orValue('') == 'Terminating'"
+    - expression: "!variables.deleted.?spec.?deletionProtection.orValue(false) || namespaceObject.?status.?phase.orValue('') == 'Terminating'"
       reason: Forbidden
       message: spec.deletionProtection is true. To delete this EtcdCluster, set it to false first.
     {{- /* The protection of a claim would end with its schedule, which a prune deletes at the same time. */}}
-    - expression: "!oldObject.?status.?protectedClaim.hasValue() || namespaceObject.?status.?phase.orValue('') == 'Terminating'"
+    - expression: "!variables.deleted.?status.?protectedClaim.hasValue() || namespaceObject.?status.?phase.orValue('') == 'Terminating'"
       reason: Forbidden
       messageExpression: >-
-        'spec.deletionProtection of the EtcdCluster ' + oldObject.spec.clusterRef.name + ' is true. To delete the schedule that protects the claim ' +
-        oldObject.status.protectedClaim + ', set it to false first. To stop backups, set spec.paused in the schedule.'
+        'spec.deletionProtection of the EtcdCluster ' + variables.deleted.spec.clusterRef.name + ' is true. To delete the schedule that protects the claim ' +
+        variables.deleted.status.protectedClaim + ', set it to false first. To stop backups, set spec.paused in the schedule.'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

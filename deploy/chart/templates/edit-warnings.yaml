@@ -89,7 +89,7 @@ spec:
     - expression: "!(variables.hasData && variables.new.storage.onDelete == 'Delete' && variables.old.storage.onDelete != 'Delete')"
       messageExpression: "object.metadata.name + ': its volumes will be deleted with it'"
     - expression: "!(variables.hasData && variables.old.?deletionProtection.orValue(false) && !variables.new.?deletionProtection.orValue(false))"
-      messageExpression: "object.metadata.name + ': it is no longer protected from deletion, nor are its namespace and its volumes'"
+      messageExpression: "object.metadata.name + ': it is no longer protected from deletion, nor are its namespace, its volumes and those of its backups'"
     - expression: "!(variables.hasData && variables.new.state == 'Hibernated' && variables.old.state != 'Hibernated')"
       messageExpression: "object.metadata.name + ': all members stop'"
     - expression: >-

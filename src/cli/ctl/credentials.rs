@@ -84,10 +84,14 @@ impl CertificateFiles {
         })?;
         let secret_name = found.secret_name();
         let secret = host.objects_in::<Secret>(Some(namespace)).find(&secret_name).await?;
-        let secret = secret.filter(|secret| required_field(secret, &secret_name, "tls.crt").is_ok());
         let secret = secret.ok_or_else(|| {
-            Problem::Other(format!("the Secret {secret_name} in {namespace} is missing or has no certificate; with tls.mode Secrets it needs spec.tls.caSecretRef; {see}"))
+            Problem::Other(format!(
+                "the EtcdUser {name} in {namespace} has no Secret yet, and its status says why; {see}"
+            ))
         })?;
+        if required_field(&secret, &secret_name, "tls.crt").is_err() {
+            return Err(Problem::Other(format!("the Secret {secret_name} in {namespace} has no certificate; with tls.mode Secrets it needs spec.tls.caSecretRef; {see}")).into());
+        }
         let mut files = Self::store(&secret, &secret_name)?;
         if found.spec.password {
             let password = OsString::from_vec(required_field(&secret, &secret_name, "password")?);

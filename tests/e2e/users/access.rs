@@ -111,7 +111,8 @@ async fn switch_over(home: &Story) {
         "active": "a",
         "fence": {"root": [root_of("a", "main"), root_of("b", "second")]},
     }});
-    let switch = "kubectl wait em/pair --for=condition=Ready --timeout=4m; quorate mirror switch pair --wait";
+    // The restores have raised the revision of `main` too far for the other site to follow it.
+    let switch = "kubectl wait em/pair --for=condition=Ready --timeout=4m; quorate mirror switch pair --clients-restart --wait";
     shell(home, &format!("echo '{mirror}' | kubectl apply -f -; {switch}; {switch}")).await;
 }
 
@@ -299,24 +300,16 @@ async fn settings_that_defeat_auth_are_reported_until_they_are_removed() {
 
 /// Kubernetes then records the tool as the writer of all keys, so `password: false` leaves the password in the Secret.
 #[tokio::test]
-async fn a_revoked_password_does_not_return_from_a_secret_that_another_tool_has_restored() {
+async fn a_removed_password_does_not_return_from_a_secret_that_another_tool_has_restored() {
     story("restored", async |story| {
         story.create(shared(&[story])).await;
         let stolen = user(story, story, "app", true).await;
         let restore = r#"kubectl get secret app-etcd -o json --show-managed-fields | sed 's/"manager": "quorate"/"manager": "restore"/' | kubectl replace -f -"#;
         shell(story, restore).await;
         let before = user(story, story, "app", false).await;
-        assert_eq!(before["password"], stolen["password"]);
-
-        let pods = member_uids(story).await;
-        shell(story, "kubectl annotate eu app quorate.dev/revoke=1").await;
-        members_have_restarted(story, &pods).await;
-        eventually("the certificate is new", async || {
-            (secret(story, "app-etcd").await?["tls.crt"] != before["tls.crt"]).then_some(())
-        })
-        .await;
+        assert_eq!(before.get("password"), None);
         let after = user(story, story, "app", true).await;
-        assert!(after["password"] != stolen["password"], "the revoked password is used again");
+        assert!(after["password"] != stolen["password"], "the removed password is used again");
         assert!(is_permitted(client(story, "main", &after).await.unwrap().put("/app/a", "", None).await));
     })
     .await;

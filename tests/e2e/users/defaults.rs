@@ -39,13 +39,6 @@ async fn tenants_are_kept_apart_until_auth_is_turned_off_in_writing() {
         assert_eq!(secret(story, "late-etcd").await, None);
         shell(story, "kubectl annotate ec main quorate.dev/migrate-users=true").await;
         eventually("the new user has its Secret", async || secret(story, "late-etcd").await).await;
-
-        // A tool that restores a Secret becomes the manager of its fields.
-        let restored = r#"kubectl patch secret shop-etcd -p '{"stringData": {"password": "of-an-earlier-day"}}'
-            kubectl annotate eu shop touched=1"#;
-        shell(story, restored).await;
-        let is_removed = async || (!secret(story, "shop-etcd").await?.contains_key("password")).then_some(());
-        eventually("a user without a password has none in its Secret", is_removed).await;
     })
     .await;
 }

@@ -47,7 +47,7 @@ async fn matrix(home: &Story, app: &Story, minor: &str) {
     home.patch(json!({"access": consent})).await;
     assert!(until(app, "root", "NotEnforced").await.contains("no permission is enforced"));
     assert_eq!(secret(app, "root-etcd").await, None);
-    let warned = shell(home, r#"quorate users main; kubectl patch ec main --type=merge -p '{"spec": {"auth": {"enabled": true}}}'"#).await;
+    let warned = shell(home, r#"quorate users main || test $? = 1; kubectl patch ec main --type=merge -p '{"spec": {"auth": {"enabled": true}}}'"#).await;
     assert!(warned.contains("Turning it on locks out") && warned.contains("Warning:"), "{warned}");
     auth_is_on(home, "main").await;
 

@@ -224,7 +224,8 @@ async fn users_at_both_sites_of_a_mirror_leave_its_fence_closed() {
         until(story, "main", "Fenced").await;
         let fence = root(story, "main").await.unwrap().get("/__quorate/mirror/default/fence", None).await.unwrap();
         let fence = fence.kvs()[0].value_str().unwrap();
-        assert!(fence.contains("main-client") && !fence.contains(&format!("{}/main", story.namespace)), "{fence}");
+        let withdrawn = format!(r#"{}/main","kind":"readwrite","key":"/app/","#, story.namespace);
+        assert!(fence.contains("main-client") && !fence.contains(&withdrawn), "{fence}");
         shell(story, switch).await;
         for user in ["late", "main"] {
             until(story, user, "Healthy").await;

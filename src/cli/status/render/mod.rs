@@ -81,7 +81,7 @@ pub(super) fn render_details(cluster: &EtcdCluster, related: &Related, style: &S
     let is_normal = abnormal_conditions(status).is_empty();
     let mirror_problems = related.mirrors.iter().filter_map(|mirror| describe_problem(mirror, cluster));
     let problems = if is_normal {
-        mirror_problems.chain(backup_problem).chain(fence_problem).collect()
+        mirror_problems.chain(backup_problem).chain(fence_problem).chain(auth_advice(cluster)).collect()
     } else {
         Vec::new()
     };
@@ -95,6 +95,17 @@ pub(super) fn render_details(cluster: &EtcdCluster, related: &Related, style: &S
     });
     text.extend(problems.map(|problem| labelled_line("Also", &style.wrap(&problem, LABEL_WIDTH))));
     text
+}
+
+/// The advice for a cluster that declares tenants, and does not keep them apart.
+fn auth_advice(cluster: &EtcdCluster) -> Option<String> {
+    (cluster.spec.has_tenants() && !cluster.wants_auth()).then(|| {
+        format!(
+            "spec.access allows EtcdUsers, but without spec.auth.enabled their permissions are not enforced. To see whom auth would lock out: kubectl quorate users {} -n {}",
+            cluster.name_any(),
+            cluster.namespace().unwrap_or_default()
+        )
+    })
 }
 
 fn defect_ink(known: &KnownDefects) -> Ink {

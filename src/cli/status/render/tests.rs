@@ -536,6 +536,18 @@ fn a_fence_is_shown_and_only_one_without_a_mirror_is_to_be_lifted() {
 }
 
 #[test]
+fn tenants_without_auth_are_not_nothing_to_do() {
+    let mut cluster = samples::healthy();
+    let access = serde_json::json!({"namespaces": [{"name": "shop", "prefixes": ["/shop/"]}]});
+    cluster.spec.access = Some(serde_json::from_value(access).unwrap());
+    for (enabled, advice) in [(false, "spec.access allows EtcdUsers"), (true, "Nothing to do")] {
+        cluster.spec.auth.enabled = Some(enabled);
+        let shown = render_details(&cluster, &Related::default(), &samples::style());
+        assert!(shown.contains(advice), "{shown}");
+    }
+}
+
+#[test]
 fn withdrawn_access_that_goes_on_is_shown_until_it_ends() {
     let mut cluster = samples::healthy();
     let pending = serde_json::json!({"type": "RevocationPending", "status": "True", "reason": "RollOutPending",
