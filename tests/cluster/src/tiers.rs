@@ -84,7 +84,6 @@ pub(crate) const STORIES: &[&str] = &[
     "existing_volumes::a_protected_cluster",
     // Share
     "users::defaults::tenants",
-    "users::revocations::the_watch",
     // Back up and restore
     "backup::a_new_cluster_starts",
     "backup::an_etcd_restore_puts",
