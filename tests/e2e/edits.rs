@@ -88,6 +88,7 @@ async fn a_restart_is_announced_exactly_when_one_follows() {
             (json!({}), json!({"podTemplate": {"metadata": {"labels": {}}, "env": []}, "extraArgs": {}, "image": {}})),
             (json!({}), json!({"access": {"gateway": "SharedPort"}})),
             (json!({}), json!({"quotaBackend": 2_u64 << 30})),
+            (json!({"auth": {"enabled": true}}), json!({"auth": {"enabled": false}})),
             (json!({}), limit("1Gi")),
             (limit("1Gi"), limit("2Gi")),
             (limit("1Gi"), limit("1024Mi")),
