@@ -8,6 +8,7 @@ use etcd_client::{Client, Compare, CompareOp, Error, KeyValue, Txn, TxnOp};
 use futures::future::try_join_all;
 use quorate_client::error::{EtcdError, classify};
 use quorate_client::key_pages::KeyPages;
+use quorate_etcd::read_limits::Sizing;
 
 use crate::inspect::Snapshot;
 use crate::sorted_keys::{Entry, SortedKeys};
@@ -73,8 +74,8 @@ impl Comparison {
 
     /// Limits the keys that one request asks etcd for.
     #[must_use]
-    pub fn with_page_keys(self, keys: u64) -> Self {
-        Self { etcd: self.etcd.map(|pages| pages.at_most(keys)), ..self }
+    pub fn within(self, sizing: Sizing) -> Self {
+        Self { etcd: self.etcd.map(|pages| pages.within(sizing)), ..self }
     }
 
     /// Compares with the keys that etcd had at a revision, so that a later comparison has the same result.

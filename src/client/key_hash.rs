@@ -42,7 +42,7 @@ pub async fn hash_keys(
             Some(largest) => limits.page_keys_for(used_bytes, largest),
             None => limits.page_keys(used_bytes),
         };
-        let pages = KeyPages::of_member(KeyRanges::of(&[]), revision, page_keys);
+        let pages = KeyPages::of_member(KeyRanges::of(&[]), Some(revision), page_keys, None);
         let hash = hash_pages(&mut client, pages).await.map_err(|error| error_message(&error))?;
         // The client reconnects by itself, possibly to another member.
         status_of(&mut client, member).await?;

@@ -17,6 +17,7 @@ mod pace;
 pub mod peers;
 pub mod reached;
 pub mod shared_log;
+mod sizes;
 pub mod survey;
 pub mod users;
 pub mod vitals;

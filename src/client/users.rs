@@ -119,7 +119,10 @@ impl Admin {
     ) -> Result<(), NoAnswer> {
         let dialer = Dialer::new(Some(&self.identity));
         let answer = survey_one(&self.address, &dialer).await.map_err(|error| error.message)?;
-        let member = [(answer.member_id, (Participant::new(self.address.clone(), &answer, limits), dialer))];
+        // A snapshot for each prefix could cost more than it saves.
+        let participant =
+            Participant { sizing: None, ..Participant::new(self.address.clone(), &answer, limits) };
+        let member = [(answer.member_id, (participant, dialer))];
         let _turn = wait_for_turn(1, answer.is_large()).await;
         let failed = |error: NotCompared| error.message(|_| Some(self.address.name.clone()));
         let all = async {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::MemberId;
 use crate::address::{Address, ClientIdentity, Login};
-use crate::read_limits::ReadLimits;
+use crate::read_limits::{ReadLimits, Sizing};
 use crate::survey::Answer;
 
 /// Hash of one member's data.
@@ -53,16 +53,31 @@ pub struct Participant {
     pub is_leader: bool,
     /// The most keys that one request may ask of the member.
     pub page_keys: u64,
+    /// With `None`, no snapshot is read to make the pages larger.
+    pub sizing: Option<Sizing>,
+    /// With `None`, the comparison compacts nothing.
+    pub compactable: Option<Compactable>,
+}
+
+/// The permission to compact one more revision, and to compare the members by its hash.
+#[derive(Clone, Copy, Debug)]
+pub struct Compactable {
+    /// The history before this revision is older than the retention. 0 if no such revision is known.
+    pub outlived: i64,
+    pub used_bytes: u64,
 }
 
 impl Participant {
     pub fn new(address: Address, answer: &Answer, limits: ReadLimits) -> Self {
+        let used_bytes = answer.db_used_bytes.unsigned_abs();
         Self {
             address,
             learner: answer.learner,
             is_large: answer.is_large(),
             is_leader: answer.leader == Some(answer.member_id),
-            page_keys: limits.page_keys(answer.db_used_bytes.unsigned_abs()),
+            page_keys: limits.page_keys(used_bytes),
+            sizing: Some(Sizing { limits, used_bytes }),
+            compactable: None,
         }
     }
 }

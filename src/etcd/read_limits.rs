@@ -11,6 +11,8 @@ use crate::flags::LARGEST_ENTRY_BYTES;
 
 /// The most keys in a page. Larger pages are hardly faster.
 pub const MOST_KEYS: u64 = 512;
+/// A request costs etcd about as much time as this part of a snapshot.
+const REQUEST_BYTES: u64 = 64 << 10;
 /// One answer may take a quarter of the memory limit. The log may take half.
 const MEMORY_DIVISOR: u64 = 4;
 /// The memory limit that is assumed for a member that has none.
@@ -26,15 +28,31 @@ pub struct ReadLimits {
     request_bytes: Option<u64>,
 }
 
+/// A database whose pages may grow once a snapshot has shown the sizes of its values.
+#[derive(Clone, Copy, Debug)]
+pub struct Sizing {
+    pub limits: ReadLimits,
+    pub used_bytes: u64,
+}
+
+impl Sizing {
+    /// Whether a snapshot costs less than the small pages in which these keys, of all members together, would be read.
+    pub fn is_worth_a_snapshot(self, keys: u64) -> bool {
+        let page_keys = self.limits.page_keys(self.used_bytes);
+        page_keys < MOST_KEYS && (keys / page_keys).saturating_mul(REQUEST_BYTES) > self.used_bytes
+    }
+}
+
 /// The sizes of the largest keys with their values: as many as etcd decodes for one page.
 #[derive(Debug, Default)]
 pub struct LargestEntries(BinaryHeap<Reverse<u64>>);
 
 impl LargestEntries {
     pub fn add(&mut self, bytes: u64) {
-        self.0.push(Reverse(bytes));
-        if self.0.len() as u64 > MOST_KEYS + 1 {
-            self.0.pop();
+        if self.0.len() as u64 <= MOST_KEYS {
+            self.0.push(Reverse(bytes));
+        } else if let Some(mut smallest) = self.0.peek_mut().filter(|smallest| smallest.0 < bytes) {
+            *smallest = Reverse(bytes);
         }
     }
 }
@@ -75,6 +93,12 @@ impl ReadLimits {
             free_bytes -= bytes;
         }
         MOST_KEYS
+    }
+
+    /// Whether each member's memory holds its database twice. A compaction then does not wait for the disk, and a watch can load
+    /// any history.
+    pub fn holds_twice(self, used_bytes: u64) -> bool {
+        self.memory_bytes.is_some_and(|memory_bytes| memory_bytes / 2 >= used_bytes)
     }
 
     /// The most bytes in one answer: half of the memory that it may take, because etcd holds each value twice.

@@ -20,7 +20,7 @@ use crate::switchover::site::{RequestError, Site};
 use crate::text::{hidden, shown};
 
 /// Keys of the first page, while their size is unknown.
-const FIRST_PAGE_KEYS: usize = 256;
+const FIRST_PAGE_KEYS: usize = 16;
 /// Intended bytes of a page.
 const INTENDED_PAGE_BYTES: usize = 4 << 20;
 /// Keys of a batch, which are read one by one under a common deadline.

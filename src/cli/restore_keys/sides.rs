@@ -10,6 +10,7 @@ use quorate_backup::jobs::location::Location;
 use quorate_backup::restore::{Comparison, KeyState, RestoreError};
 use quorate_client::error::{EtcdError, classify};
 use quorate_etcd::key::Key;
+use quorate_etcd::read_limits::Sizing;
 
 use super::counts::Counts;
 use crate::backup::location::StoreOptions;
@@ -172,8 +173,8 @@ impl Sides {
         let client = members.dialer.connect(members.best()?.1).await?;
         let used_bytes =
             members.reading().iter().map(|(_, answer)| answer.db_used_bytes.unsigned_abs()).max();
-        let comparison =
-            comparison.with_page_keys(members.read_limits.page_keys(used_bytes.unwrap_or_default()));
+        let comparison = comparison
+            .within(Sizing { limits: members.read_limits, used_bytes: used_bytes.unwrap_or_default() });
         Ok(KeyComparison { snapshot, comparison, counts: Counts::default(), client, members, choice })
     }
 }

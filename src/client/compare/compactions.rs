@@ -9,14 +9,14 @@
 use etcd_client::{Client, GetOptions, HashKvResponse, WatchOptions};
 use quorate_etcd::hash::{CompactionHashes, Hashes, KeyHash, Participants};
 
-use super::member::{Connected, Member, NotCompared, ask_each};
+use super::member::{Connected, Member, NotCompared, Record, ask_each};
 use crate::connect::Dialer;
 use crate::error::EtcdError;
 use crate::key_pages::MAX_KEY_BYTES;
 
 /// A kube-apiserver writes the revision of each compaction to this key, and its next compaction goes up to that write
 /// (k8s.io/apiserver, pkg/storage/etcd3/compact.go).
-const KUBERNETES_KEY: &[u8] = b"compact_rev_key";
+pub(super) const KUBERNETES_KEY: &[u8] = b"compact_rev_key";
 
 /// The revision of the last compaction, and the hashes that the voters have stored for an earlier one. `seen` is the last compaction
 /// that the caller knows. Returns `None` if there was no later one; only one voter is asked for that.
@@ -43,8 +43,12 @@ pub async fn kubernetes_hashes(voters: &Participants, dialer: &Dialer) -> Option
     let voters = Connected::to(voters, dialer).await.ok()?.voters;
     let first = voters.first()?;
     let record = first.record(KUBERNETES_KEY, GetOptions::new()).await.ok()??;
-    let last = str::from_utf8(&record.value).ok()?.parse().ok()?;
-    let revision = kubernetes_compaction_before(first, last).await.filter(|revision| *revision > 0)?;
+    let last = parse_revision(&record)?;
+    // If the operator has compacted since, the kube-apiserver's last compaction has a hash, too.
+    let revision = kubernetes_compaction_before(first, last).await.unwrap_or(last);
+    if revision <= 0 {
+        return None;
+    }
     let hashes = ask_each(&voters, |voter| stored_hash(voter, revision)).await.ok()?;
     Some(hashes.into_iter().filter_map(|(id, hash)| Some((id, hash?))).collect())
 }
@@ -82,6 +86,11 @@ async fn is_compacted(member: &Member, revision: i64) -> Result<bool, NotCompare
 /// The revision of a kube-apiserver's compaction before the one to `last`, if this is the etcd of a Kubernetes cluster.
 async fn kubernetes_compaction_before(member: &Member, last: i64) -> Option<i64> {
     let record = member.record(KUBERNETES_KEY, GetOptions::new().with_revision(last)).await.ok()??;
+    parse_revision(&record)
+}
+
+/// The revision in a record of [`KUBERNETES_KEY`].
+pub(super) fn parse_revision(record: &Record) -> Option<i64> {
     str::from_utf8(&record.value).ok()?.parse().ok()
 }
 

@@ -2,9 +2,10 @@
 //! costs a page, and not the whole reading.
 //!
 //! The learners and one follower get each request before the others do. If a page is more than a member can bear, the quorum survives it.
+//! While the others answer, the first ones are already asked for the next page.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use etcd_client::{GetResponse, KeyValue};
 use quorate_etcd::MemberId;
@@ -12,7 +13,7 @@ use quorate_etcd::MemberId;
 use super::member::{Connected, Member, NotCompared, Record, ask_each};
 use super::revisions::{catch_up, read_common_revision};
 use crate::error::EtcdError;
-use crate::key_pages::KeyPages;
+use crate::key_pages::{KeyPages, PageRequest};
 use crate::key_ranges::KeyRanges;
 use crate::pace::Pace;
 
@@ -23,6 +24,7 @@ const MAX_PAGE_ATTEMPTS: usize = 50;
 pub(super) type Unequal = BTreeMap<Vec<u8>, BTreeMap<MemberId, Record>>;
 /// What each member has in one range of keys.
 type Page = BTreeMap<MemberId, Vec<KeyValue>>;
+type Answers = BTreeMap<MemberId, GetResponse>;
 
 /// A current revision that all members have.
 pub(super) async fn fresh_revision(members: &Connected) -> Result<i64, NotCompared> {
@@ -33,17 +35,18 @@ pub(super) async fn fresh_revision(members: &Connected) -> Result<i64, NotCompar
 
 pub(crate) struct Lockstep<'a> {
     members: &'a Connected,
-    /// The members that are asked first, and the others. Each group rests while the other one answers.
+    /// The members that are asked first, and the others.
     order: [Vec<Member>; 2],
     pages: KeyPages,
-    /// With `None` each member answers at its own latest revision, so that a write can look like a difference.
-    revision: Option<i64>,
+    /// The first members' answers to the request that will probably come next.
+    ahead: Option<(PageRequest, Result<Answers, NotCompared>)>,
     /// The reader pauses only once a client has written after this revision.
     first_revision: Option<i64>,
     pace: Pace,
 }
 
 impl<'a> Lockstep<'a> {
+    /// Without a `revision` each member answers at its own latest one, so that a write can look like a difference.
     pub(crate) fn new(members: &'a Connected, ranges: KeyRanges, revision: Option<i64>) -> Self {
         let mut first = members.learners.clone();
         let mut others = members.voters.clone();
@@ -51,8 +54,15 @@ impl<'a> Lockstep<'a> {
         if others.len() > 2 || first.is_empty() {
             first.extend(others.pop());
         }
-        let pages = KeyPages::of_member(ranges, 0, members.page_keys);
-        Self { members, order: [first, others], pages, revision, first_revision: revision, pace: Pace::new() }
+        let pages = KeyPages::of_member(ranges, revision, members.page_keys, revision.and(members.sizing));
+        Self {
+            members,
+            order: [first, others],
+            pages,
+            ahead: None,
+            first_revision: revision,
+            pace: Pace::new(),
+        }
     }
 
     pub(super) fn next_key(&self) -> Option<&[u8]> {
@@ -62,13 +72,15 @@ impl<'a> Lockstep<'a> {
     /// The keys that differ in the next page; `None` at the end. At a fixed revision, a page with differences is read again until two
     /// readings in a row agree.
     pub(super) async fn next_differences(&mut self) -> Result<Option<Unequal>, NotCompared> {
-        let position = self.pages.clone();
+        let mut position = self.pages.clone();
         let mut previous = Unequal::new();
         for _ in 0..MAX_PAGE_ATTEMPTS {
             let Some(current) = self.next_page().await?.map(find_unequal) else { return Ok(None) };
-            if current == previous || self.revision.is_none() {
+            let Some(revision) = self.pages.revision().filter(|_| current != previous) else {
                 return Ok(Some(current));
-            }
+            };
+            // The sizes are those of one member, and no longer hold for the others.
+            position.move_to(revision);
             self.pages = position.clone();
             previous = current;
         }
@@ -89,7 +101,7 @@ impl<'a> Lockstep<'a> {
             // A member that has restarted may lack the revision for a moment.
             let lacks_revision = matches!(error.kind, Some(EtcdError::Compacted | EtcdError::FutureRevision));
             if lacks_revision && attempts.next().is_some() {
-                self.revision = Some(fresh_revision(self.members).await?);
+                self.pages.move_to(fresh_revision(self.members).await?);
             } else if error.kind != Some(EtcdError::ResponseTooLarge) || !self.pages.shrink() {
                 return Err(error);
             }
@@ -97,16 +109,29 @@ impl<'a> Lockstep<'a> {
         Ok(None)
     }
 
-    async fn ask(&mut self) -> Result<BTreeMap<MemberId, GetResponse>, NotCompared> {
-        let Some((from, options, max_bytes)) = self.pages.request() else { return Ok(BTreeMap::new()) };
-        let options = options.with_revision(self.revision.unwrap_or_default());
-        let mut answers = BTreeMap::new();
-        let mut longest = Duration::ZERO;
-        for members in &self.order {
-            let begun = Instant::now();
-            answers
-                .extend(ask_each(members, |member| member.range(&from, options.clone(), max_bytes)).await?);
-            longest = longest.max(begun.elapsed());
+    async fn ask(&mut self) -> Result<Answers, NotCompared> {
+        let Some(request) = self.pages.request() else { return Ok(Answers::new()) };
+        let [first, others] = &self.order;
+        let begun = Instant::now();
+        let mut answers = match self.ahead.take() {
+            Some((asked, answers)) if asked == request => answers?,
+            Some(_) | None => ask_for_page(first, &request).await?,
+        };
+        let waited = begun.elapsed();
+        let reads_ahead = !others.is_empty() && self.pages.revision().is_some();
+        let next = self.pages.request_after(&answers.values().collect::<Vec<_>>()).filter(|_| reads_ahead);
+        let ahead = async {
+            let next = next?;
+            let answers = ask_for_page(first, &next).await;
+            Some((next, answers))
+        };
+        let begun = Instant::now();
+        let (of_others, ahead) = tokio::join!(ask_for_page(others, &request), ahead);
+        let longest = waited.max(begun.elapsed());
+        self.ahead = ahead;
+        answers.extend(of_others?);
+        if let Some(member) = first.first() {
+            self.pages.measure_if_worthwhile(member.client(), &answers.values().collect::<Vec<_>>()).await;
         }
         let newest = answers.values().filter_map(|answer| Some(answer.header()?.revision())).max();
         if self.members.is_large && newest != self.first_revision {
@@ -114,6 +139,10 @@ impl<'a> Lockstep<'a> {
         }
         Ok(answers)
     }
+}
+
+async fn ask_for_page(members: &[Member], request: &PageRequest) -> Result<Answers, NotCompared> {
+    ask_each(members, |member| member.range(&request.from, request.options(), request.max_bytes())).await
 }
 
 fn find_unequal(page: Page) -> Unequal {

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use etcd_client::{
-    Client, Error, GetOptions, GetResponse, KeyValue, ResponseHeader, SnapshotStreaming, StatusResponse,
+    Client, CompactionResponse, Error, GetOptions, GetResponse, KeyValue, ResponseHeader, StatusResponse,
 };
 use futures::future::join_all;
 use quorate_etcd::MemberId;
 use quorate_etcd::error::is_from_server;
 use quorate_etcd::hash::{Participant, Participants};
+use quorate_etcd::read_limits::Sizing;
 
 use crate::connect::{ConnectError, Dialer};
 use crate::error::{EtcdError, classify, error_message};
@@ -96,6 +97,7 @@ pub(crate) struct Connected {
     pub(super) learners: Vec<Member>,
     pub(super) is_large: bool,
     pub(super) page_keys: u64,
+    pub(super) sizing: Option<Sizing>,
 }
 
 impl Connected {
@@ -126,8 +128,9 @@ impl Connected {
             return Err(NotCompared::because("no voter serves"));
         }
         let is_large = members.values().any(|(member, _)| member.is_large);
-        let page_keys = members.values().map(|(member, _)| member.page_keys).min().unwrap_or(1);
-        Ok(Self { voters, learners, is_large, page_keys })
+        let strictest = members.values().map(|(member, _)| member).min_by_key(|member| member.page_keys);
+        let (page_keys, sizing) = strictest.map_or((1, None), |member| (member.page_keys, member.sizing));
+        Ok(Self { voters, learners, is_large, page_keys, sizing })
     }
 
     /// All members but one; `None` if no voter would be left.
@@ -172,7 +175,7 @@ impl Member {
         loop {
             let error = match tokio::time::timeout_at(end, Box::pin(request(&self.client))).await {
                 Err(_) => return Err(NotCompared::at(self.id, "does not answer in time")),
-                Ok(Ok(answer)) if header(&answer).is_some_and(|header| header.member_id() == self.id.0) => {
+                Ok(Ok(answer)) if self.has_sent(header(&answer)) => {
                     return Ok(answer);
                 }
                 Ok(Ok(_)) => {
@@ -184,6 +187,15 @@ impl Member {
                 return Err(error);
             }
         }
+    }
+
+    /// For streams and long requests. The caller sets the deadline, and checks the headers.
+    pub(super) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    pub(super) fn has_sent(&self, header: Option<&ResponseHeader>) -> bool {
+        header.is_some_and(|header| header.member_id() == self.id.0)
     }
 
     /// Reads a range of keys. `max_bytes` limits the size of the answer.
@@ -225,9 +237,12 @@ impl Member {
         Ok(answer.header().map_or(0, ResponseHeader::revision))
     }
 
-    /// Begins a snapshot. The caller sets the deadline.
-    pub(super) async fn snapshot(&self) -> Result<SnapshotStreaming, Error> {
-        self.client.maintenance_client().snapshot().await
+    pub(super) async fn compact(&self, revision: i64) -> Result<(), NotCompared> {
+        let request = |client: &Client| {
+            let mut client = client.kv_client();
+            async move { client.compact(revision, None).await }
+        };
+        self.ask(request, CompactionResponse::header).await.map(drop)
     }
 
     pub(super) async fn status(&self) -> Result<StatusResponse, NotCompared> {

@@ -10,10 +10,13 @@ mod keys;
 mod lists;
 mod lockstep;
 mod member;
+mod on_demand;
 mod revisions;
 mod stored;
 
-use quorate_etcd::hash::{Compared, Depth, Hashes, Participants, Subject};
+use std::time::Instant;
+
+use quorate_etcd::hash::{Compactable, Compared, Depth, Hashes, Participants, Subject};
 use quorate_etcd::progress::Progress;
 
 pub use self::compactions::{compaction_hashes, kubernetes_hashes};
@@ -37,6 +40,7 @@ pub async fn compare(
 ) -> Result<Compared, NotCompared> {
     let mut members = members.clone();
     members.retain(|_, member| !member.learner || depth == Depth::Keys);
+    let compactable = members.values().map(|member| member.compactable).reduce(Option::and).flatten();
     let members = Connected::to(&members, dialer).await?;
     let revisions = revisions::compare_revisions(&members.voters).await?.into_compared(Subject::Revisions);
     if revisions.differs() || depth == Depth::Revisions {
@@ -47,8 +51,36 @@ pub async fn compare(
         return lists;
     }
     // Lists that are forbidden to this user must not hide keys that differ.
-    let keys = compare_decodable_keys(&members, progress).await?.into_compared(Subject::Keys);
+    let keys = if are_equal_by_hash(&members, compactable, progress).await {
+        Groups::of(&members.all())
+    } else {
+        compare_decodable_keys(&members, progress).await?
+    };
+    let keys = keys.into_compared(Subject::Keys);
     if keys.differs() { Ok(keys) } else { lists.and(Ok(keys)) }
+}
+
+/// Whether the hash of a new compaction shows that the voters are equal. Learners refuse a hash, so they are read beside one voter.
+async fn are_equal_by_hash(
+    members: &Connected,
+    compactable: Option<Compactable>,
+    progress: &Progress,
+) -> bool {
+    let is_resumed =
+        progress.position(members.all().iter().map(|member| member.id), Instant::now()).is_some();
+    let Some(compactable) = compactable.filter(|_| !is_resumed) else { return false };
+    if let Err(why) = on_demand::prove_equal(&members.voters, compactable).await {
+        tracing::info!("all keys are read, because {}", why.message(|_| None));
+        return false;
+    }
+    tracing::info!("the voters have equal hashes for a new compaction");
+    if members.learners.is_empty() {
+        return true;
+    }
+    let follower = members.voters.iter().min_by_key(|voter| voter.is_leader).cloned();
+    let with_learners =
+        Connected { voters: follower.into_iter().collect(), learners: members.learners.clone(), ..*members };
+    keys::compare_all_keys(&with_learners, &Progress::default()).await.is_ok_and(|groups| !groups.differ())
 }
 
 /// etcd 3.7 passes a damaged record on as it is. A member whose keys twice cannot be decoded differs from those whose keys can.

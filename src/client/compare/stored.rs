@@ -2,7 +2,6 @@
 //! follower asks the leader. They are read from a snapshot of each voter in turn.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use prost::Message;
 use quorate_etcd::MemberId;
@@ -13,13 +12,12 @@ use quorate_etcd::sieve::Sieve;
 use super::lists::{Item, Partial, leases_of, users_of};
 use super::member::{Member, NotCompared};
 use crate::pace::wait_for_turn;
+use crate::sizes::SNAPSHOT_DEADLINE;
 
 /// Larger databases are left out. While a snapshot is read, etcd reuses no page, so a long one could drive the database to its quota.
 const MAX_DATABASE_BYTES: i64 = 256 << 20;
 /// Databases with more pages besides those of keys are left out. That is enough for about 50,000 leases.
 const MAX_KEPT_BYTES: usize = 4 << 20;
-/// A database that is not sent within this time is left out, so that the keys are still compared.
-const DEADLINE: Duration = Duration::from_secs(30);
 /// Snapshots are not of one instant, so a record counts only if each member has the same value of it in all these rounds.
 const ROUNDS: usize = 5;
 /// A member raises a TTL to one and a half of its own election timeout, which is at most 50 s. So TTLs up to this one may differ.
@@ -86,7 +84,8 @@ async fn read_differing(voters: &[Member]) -> Result<Differing, NotCompared> {
     for voter in voters {
         // The voter first applies what is committed, and shows that it is the one that was meant. A snapshot has no header.
         voter.revision().await?;
-        let read = tokio::time::timeout(DEADLINE, read_records(voter)).await;
+        // A database that is not sent in time is left out, so that the keys are still compared.
+        let read = tokio::time::timeout(SNAPSHOT_DEADLINE, read_records(voter)).await;
         let Some(records) = read.unwrap_or(Ok(None))? else {
             return Ok(Differing::default());
         };
@@ -104,7 +103,7 @@ async fn read_differing(voters: &[Member]) -> Result<Differing, NotCompared> {
 async fn read_records(member: &Member) -> Result<Option<Records>, NotCompared> {
     let damaged = |damage: Damage| NotCompared::at(member.id, &format!("sends a damaged database: {damage}"));
     let failed = |error| NotCompared::of(member.id, &error);
-    let mut stream = member.snapshot().await.map_err(failed)?;
+    let mut stream = member.client().maintenance_client().snapshot().await.map_err(failed)?;
     let mut sieve = Sieve::default();
     while let Some(piece) = stream.message().await.map_err(failed)? {
         sieve.push(piece.blob()).map_err(damaged)?;

@@ -21,14 +21,14 @@ use super::{compared, participants};
 use crate::backup::{save, urls};
 use crate::program::quorate;
 
-const SCANS: &str = "etcd_mvcc_hash_rev_duration_seconds_count";
+pub(super) const SCANS: &str = "etcd_mvcc_hash_rev_duration_seconds_count";
 
 async fn metrics(etcd: &Etcd, member: usize) -> Metrics {
     let page = quorate_client::http::read(&etcd.address(member).to_string(), "/metrics").await.unwrap();
     Metrics::parse(&String::from_utf8_lossy(&page))
 }
 
-async fn of_each(etcd: &Etcd, name: &str) -> Vec<u64> {
+pub(super) async fn of_each(etcd: &Etcd, name: &str) -> Vec<u64> {
     let read = async |member| metrics(etcd, member).await.whole(name).unwrap();
     futures::future::join_all((0..etcd.size()).map(read)).await
 }
@@ -67,7 +67,7 @@ fn tenant_key(number: u32) -> Vec<u8> {
 }
 
 /// Compacts up to the last write of `key`, as a kube-apiserver does, and waits until all members are done. Returns that revision.
-async fn compact(etcd: &Etcd, key: &str) -> i64 {
+pub(super) async fn compact(etcd: &Etcd, key: &str) -> i64 {
     let mut client = etcd.client().await;
     let revision = client.get(key, None).await.unwrap().kvs()[0].mod_revision();
     client.put(key, revision.to_string(), None).await.unwrap();

@@ -1,6 +1,7 @@
 //! The hashes of real members can be compared, whatever happened to the members before.
 
 mod cost;
+mod on_demand;
 
 use std::time::{Duration, Instant};
 
@@ -88,6 +89,8 @@ async fn participants(etcd: &Etcd) -> Participants {
             page_keys: ReadLimits::default()
                 .with_member(None, None)
                 .page_keys(status.db_size().unsigned_abs()),
+            sizing: None,
+            compactable: None,
         };
         all.insert(MemberId(status.header().unwrap().member_id()), participant);
     }

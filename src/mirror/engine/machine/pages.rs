@@ -24,9 +24,8 @@ use crate::engine::resync::{Page, PageEntry};
 use crate::engine::transaction::Op;
 use crate::keyspace::Span;
 
-/// Keys of the first page. With the largest values that etcd accepts by default the page is still below a hundred times
-/// [`INTENDED_PAGE_BYTES`], and later pages adapt to the sizes found.
-pub(super) const FIRST_PAGE_KEYS: usize = 256;
+/// Keys of the first page. With the largest values that etcd accepts by default it has 24 MiB. Later pages adapt to the sizes found.
+pub(super) const FIRST_PAGE_KEYS: usize = 16;
 /// Intended size of a page: it takes a few tens of milliseconds on a gigabit network.
 const INTENDED_PAGE_BYTES: usize = 4 << 20;
 /// After this many equal keys, a scan is assumed to find few differences, so its pages need not fit into one transaction.

@@ -4,6 +4,7 @@
 //! A round first compares all members together: revisions, leases, users and roles, and the keys unless etcd's hash will cover
 //! those of all members. With a small database each voter is then asked for that hash. If that has no result, the keys are read
 //! instead. If the hashes differ, the round is repeated, and the difference counts only if both rounds find the same groups.
+//! For a large database the hash of a new compaction can stand for the keys, if `retention` permits one.
 //! Between the rounds, `compactions` does a cheaper check.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +18,9 @@ use quorate_api::duration::parse_duration;
 use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
 use quorate_etcd::error::MemberError;
-use quorate_etcd::hash::{Compared, Comparison, Depth, KeyHash, Subject, compare, group_by_hash};
+use quorate_etcd::hash::{
+    Compactable, Compared, Comparison, Depth, KeyHash, Subject, compare, group_by_hash,
+};
 use quorate_etcd::membership::Members;
 use quorate_etcd::progress::Progress;
 use quorate_etcd::survey::{Alarm, Answer, NoAnswer};
@@ -32,6 +35,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::compactions::{Compactions, Evidence};
 use super::copies::SnapshotCounters;
+use super::retention::Retention;
 use super::revisions::Revisions;
 use crate::clock::Clock;
 
@@ -80,6 +84,9 @@ pub(crate) struct HashRounds {
     processes: (Starts, bool),
     progress: Progress,
     compactions: Compactions,
+    retention: Retention,
+    /// Whether a round may compact, as of the last observation.
+    compactable: Option<Compactable>,
     /// The groups by etcd's hash, if only one round has found them.
     unconfirmed: Option<BTreeSet<BTreeSet<MemberId>>>,
     /// The last value of the annotation that requests a comparison.
@@ -133,6 +140,7 @@ impl HashRounds {
         self.note_occasions(comparison_occasions(observed));
         self.note_voters(&voters);
         self.note_request(observed);
+        self.note_retention(desired, observed, &voters);
         self.check_compactions(etcd, observed, &voters).await;
         let is_healthy = status.is_some_and(|status| status.reason == Some(Reason::Healthy.to_string()));
         let (at, starts) = self
@@ -204,6 +212,29 @@ impl HashRounds {
             self.compare_early(EarlyComparison::Requested);
         }
         self.request.clone_from(request);
+    }
+
+    fn note_retention(&mut self, desired: &Desired, observed: &Observed, voters: &Voters) {
+        let outlived = voters.at.zip(observed.record.cluster_id).and_then(|(at, cluster)| {
+            self.retention.advance(&desired.spec.compaction, cluster, at.revision, observed.now)
+        });
+        let may_compact = !desired.spec.paused
+            && is_large(observed)
+            && has_one_minor(observed)
+            && observed.read_limits().holds_twice(voters.bytes);
+        self.compactable = outlived
+            .filter(|_| may_compact)
+            .map(|outlived| Compactable { outlived, used_bytes: voters.bytes });
+    }
+
+    /// Whether the round reads the keys in any case: a user has asked for it, or data may differ.
+    fn must_read_keys(&self) -> bool {
+        self.early.is_some()
+            || self.result.as_ref().is_some_and(Compared::differs)
+            || self
+                .occasions
+                .iter()
+                .any(|occasion| matches!(occasion, Occasion::Dispute | Occasion::Complaint(_)))
     }
 
     fn compare_early(&mut self, cause: EarlyComparison) {
@@ -419,7 +450,11 @@ impl HashRounds {
         next: Option<MemberId>,
     ) {
         let learners = participating_learners(observed);
-        let members = observed.participants(|answer| !answer.learner || learners.contains(&answer.member_id));
+        let mut members =
+            observed.participants(|answer| !answer.learner || learners.contains(&answer.member_id));
+        for member in members.values_mut() {
+            member.compactable = self.compactable.filter(|_| !self.must_read_keys());
+        }
         let etcd = Arc::clone(etcd);
         let identity = observed.credentials.operator.clone();
         self.compares_together = true;

@@ -11,6 +11,7 @@ pub(crate) mod hashes;
 mod nodes;
 pub(crate) mod objects;
 mod peers;
+mod retention;
 mod revisions;
 mod silence;
 mod storage_classes;
