@@ -141,10 +141,10 @@ async fn shake_tls12(address: &Address, identity: &ClientIdentity) -> std::io::R
 
 pub(crate) async fn connect_tls(
     address: &Address,
-    config: ClientConfig,
+    config: impl Into<Arc<ClientConfig>>,
 ) -> std::io::Result<TlsStream<TcpStream>> {
     let name = ServerName::try_from(address.name.clone()).map_err(std::io::Error::other)?;
-    TlsConnector::from(Arc::new(config)).connect(name, connect_tcp(address).await?).await
+    TlsConnector::from(config.into()).connect(name, connect_tcp(address).await?).await
 }
 
 pub(crate) async fn connect_tcp(address: &Address) -> std::io::Result<TcpStream> {

@@ -3,6 +3,7 @@
 //! This module speaks gRPC by h2 alone: an operator holds thousands of these connections, and a whole client for each would need several
 //! times the memory.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use h2::client::SendRequest;
 use prost::Message;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::survey::Answer;
+use rustls::ClientConfig;
 use rustls::client::Resumption;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
@@ -79,9 +81,28 @@ struct Header {
     revision: i64,
 }
 
+/// How the members of one cluster are dialled. A silent member is dialled for each heartbeat, so the credentials are parsed only once.
+#[derive(Clone)]
+enum Transport {
+    Plain,
+    Tls(Arc<ClientConfig>),
+    /// The credentials cannot be used.
+    Invalid,
+}
+
+impl Transport {
+    fn of(identity: Option<&ClientIdentity>) -> Self {
+        let Some(identity) = identity else { return Self::Plain };
+        let Ok(mut config) = client_config(identity, rustls::DEFAULT_VERSIONS) else { return Self::Invalid };
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        config.resumption = Resumption::disabled();
+        Self::Tls(Arc::new(config))
+    }
+}
+
 pub struct Heartbeat {
     address: Address,
-    identity: Option<ClientIdentity>,
+    transport: Transport,
     connection: Option<Connection>,
     revision: i64,
 }
@@ -93,9 +114,19 @@ struct Connection {
 }
 
 impl Heartbeat {
-    /// The connection is opened by the first request.
-    pub fn new(address: Address, identity: Option<ClientIdentity>) -> Self {
-        Self { address, identity, connection: None, revision: 0 }
+    /// One for each address. Its connection is opened by the first request.
+    pub fn of_each<'a>(
+        addresses: impl IntoIterator<Item = &'a Address>,
+        identity: Option<&ClientIdentity>,
+    ) -> Vec<Self> {
+        let transport = Transport::of(identity);
+        let of = |address: &Address| Self {
+            address: address.clone(),
+            transport: transport.clone(),
+            connection: None,
+            revision: 0,
+        };
+        addresses.into_iter().map(of).collect()
     }
 
     pub async fn ask(&mut self) -> Pulse {
@@ -135,7 +166,7 @@ impl Heartbeat {
             Some(connection) => connection,
             None => Box::pin(self.connect()).await?,
         };
-        let scheme = if self.identity.is_some() { "https" } else { "http" };
+        let scheme = if matches!(self.transport, Transport::Plain) { "http" } else { "https" };
         let request = http::Request::post(format!("{scheme}://{}/etcdserverpb.{method}", self.address.dial))
             .header("content-type", "application/grpc")
             .header("te", "trailers");
@@ -154,13 +185,13 @@ impl Heartbeat {
     }
 
     async fn connect(&self) -> Option<Connection> {
-        let Some(identity) = &self.identity else {
-            return Connection::over(connect_tcp(&self.address).await.ok()?).await;
-        };
-        let mut config = client_config(identity, rustls::DEFAULT_VERSIONS).ok()?;
-        config.alpn_protocols = vec![b"h2".to_vec()];
-        config.resumption = Resumption::disabled();
-        Connection::over(connect_tls(&self.address, config).await.ok()?).await
+        match &self.transport {
+            Transport::Plain => Connection::over(connect_tcp(&self.address).await.ok()?).await,
+            Transport::Tls(config) => {
+                Connection::over(connect_tls(&self.address, config.clone()).await.ok()?).await
+            }
+            Transport::Invalid => None,
+        }
     }
 }
 

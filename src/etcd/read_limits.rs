@@ -95,8 +95,7 @@ impl ReadLimits {
         MOST_KEYS
     }
 
-    /// Whether each member's memory holds its database twice. A compaction then does not wait for the disk, and a watch can load
-    /// any history.
+    /// Whether each member's memory holds its database twice. A compaction then does not wait for the disk.
     pub fn holds_twice(self, used_bytes: u64) -> bool {
         self.memory_bytes.is_some_and(|memory_bytes| memory_bytes / 2 >= used_bytes)
     }

@@ -22,12 +22,43 @@ pub struct Cache(Mutex<BTreeMap<String, Answers>>);
 struct Answers {
     /// The answers, by the name or the selector that was asked for; `None` while an answer is outdated or under way. JSON takes a
     /// fraction of the memory of the parsed objects. It is stored as text, as in kube, so that the parsers are compiled only once.
-    json: BTreeMap<String, Option<Arc<str>>>,
+    json: BTreeMap<String, Option<Json>>,
     /// Number of watch events so far. An answer that was under way during an event may be older than the event, and is not kept.
     events: u64,
 }
 
+#[derive(Clone)]
+enum Json {
+    Text(Arc<str>),
+    Compressed { bytes: Arc<[u8]>, text_bytes: usize },
+}
+
+impl Json {
+    fn parse<T: DeserializeOwned>(&self) -> Option<T> {
+        let decompressed;
+        let text = match self {
+            Self::Text(text) => &**text,
+            Self::Compressed { bytes, text_bytes } => {
+                decompressed = zstd::bulk::decompress(bytes, *text_bytes).ok()?;
+                str::from_utf8(&decompressed).ok()?
+            }
+        };
+        serde_json::from_str(text).ok()
+    }
+}
+
 impl Cache {
+    /// Makes the answers take less memory, and their next reads more time.
+    pub(crate) fn compress(&self) {
+        for json in lock(&self.0).values_mut().flat_map(|answers| answers.json.values_mut()).flatten() {
+            if let Json::Text(text) = json
+                && let Ok(bytes) = zstd::bulk::compress(text.as_bytes(), 1)
+            {
+                *json = Json::Compressed { bytes: bytes.into(), text_bytes: text.len() };
+            }
+        }
+    }
+
     /// Drops the answers of a kind, because one of its objects has changed, or may have.
     pub fn forget(&self, kind: &str) {
         if let Some(answers) = lock(&self.0).get_mut(kind) {
@@ -72,7 +103,7 @@ impl Cache {
             let cached = if reads == Reads::Cached { json.clone() } else { None };
             (cached, answers.events)
         };
-        if let Some(cached) = cached.and_then(|json| serde_json::from_str(&json).ok()) {
+        if let Some(cached) = cached.and_then(|json| json.parse()) {
             return Ok(cached);
         }
         let mut found = request.await?;
@@ -80,7 +111,7 @@ impl Cache {
         if let Ok(json) = serde_json::to_string(&found)
             && let Some(answers) = lock(&self.0).get_mut(kind).filter(|answers| answers.events == events)
         {
-            answers.json.insert(what.to_owned(), Some(json.into()));
+            answers.json.insert(what.to_owned(), Some(Json::Text(json.into())));
         }
         Ok(found)
     }
@@ -170,6 +201,8 @@ mod tests {
         cache.forget("Service");
         assert_eq!(read(&cache, Reads::Cached, 2, || ()).await, 1);
         assert_eq!(read(&cache, Reads::Anew, 2, || ()).await, 2);
+        assert_eq!(read(&cache, Reads::Cached, 3, || ()).await, 2);
+        cache.compress();
         assert_eq!(read(&cache, Reads::Cached, 3, || ()).await, 2);
         cache.forget("Pod");
         assert_eq!(read(&cache, Reads::Cached, 3, || ()).await, 3);

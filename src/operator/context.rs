@@ -35,6 +35,8 @@ pub struct View {
     pub requests: Arc<Requests>,
     /// Whether a user has just edited the object, and waits.
     pub is_edited: bool,
+    /// Whether the reconcile had to wait for its place in the queue.
+    pub is_crowded: bool,
     /// Number of objects of the kind.
     pub objects: u32,
 }

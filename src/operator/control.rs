@@ -33,6 +33,8 @@ use crate::write::publish_bug;
 const MAX_CONCURRENT_RECONCILES: usize = 64;
 /// Further places for clusters that have lost a member. With a slow apiserver, all ordinary places may be taken for half a minute.
 const PLACES_FOR_REPAIRS: usize = 8;
+/// With more objects of a kind, their caches are compressed between reconciles.
+const MAX_UNCOMPRESSED_CACHES: u32 = 100;
 
 /// What the controllers of all kinds share.
 pub(crate) struct Shared {
@@ -191,6 +193,7 @@ impl<C: Controller> Task<C> {
                 object: C::IS_CACHED.then(|| self.object.clone()),
                 requests: self.shared.requests.clone(),
                 is_edited,
+                is_crowded: place.has_waited,
                 objects: pace.objects,
             };
             let span =
@@ -198,6 +201,9 @@ impl<C: Controller> Task<C> {
             // Boxed, so that a task that waits is small.
             let result = Box::pin(self.reconcile(view, cause, uid).instrument(span)).await;
             drop(place);
+            if pace.objects > MAX_UNCOMPRESSED_CACHES {
+                self.object.cache.compress();
+            }
             match result {
                 Ok(action) => {
                     failures = 0;

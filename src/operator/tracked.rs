@@ -82,8 +82,6 @@ impl Tracked {
 
     /// Takes note that a member answers its heartbeat differently than before, and wakes the reconcile.
     pub(crate) fn note_heartbeat_change(&self) {
-        // The member may have another address by now.
-        self.cache.forget("Pod");
         self.repair_priority.note_heartbeat_change();
         lock(&self.state).has_new_heartbeat = true;
         self.wake(Cause::Change);

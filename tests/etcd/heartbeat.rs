@@ -18,7 +18,7 @@ async fn a_heartbeat_says_what_a_survey_says_and_tells_a_silent_member_from_one_
             ClientIdentity { authority, certificate, key }
         });
         let address = Address { dial: etcd.address(0).to_string(), name: etcd.address(0).ip().to_string() };
-        let mut heartbeat = Heartbeat::new(address.clone(), identity.clone());
+        let mut heartbeat = Heartbeat::of_each([&address], identity.as_ref()).remove(0);
         let answer = survey([(String::new(), address)].into(), &Dialer::new(identity.as_ref()))
             .await
             .pop_first()

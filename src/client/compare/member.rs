@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use etcd_client::{
-    Client, CompactionResponse, Error, GetOptions, GetResponse, KeyValue, ResponseHeader, StatusResponse,
-};
+use etcd_client::{Client, Error, GetOptions, GetResponse, KeyValue, ResponseHeader, StatusResponse};
 use futures::future::join_all;
 use quorate_etcd::MemberId;
 use quorate_etcd::error::is_from_server;
@@ -235,14 +233,6 @@ impl Member {
     async fn revision_by(&self, options: GetOptions) -> Result<i64, NotCompared> {
         let answer = self.range(&[0], options.with_count_only(), MAX_KEY_BYTES).await?;
         Ok(answer.header().map_or(0, ResponseHeader::revision))
-    }
-
-    pub(super) async fn compact(&self, revision: i64) -> Result<(), NotCompared> {
-        let request = |client: &Client| {
-            let mut client = client.kv_client();
-            async move { client.compact(revision, None).await }
-        };
-        self.ask(request, CompactionResponse::header).await.map(drop)
     }
 
     pub(super) async fn status(&self) -> Result<StatusResponse, NotCompared> {

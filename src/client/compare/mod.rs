@@ -69,7 +69,7 @@ async fn are_equal_by_hash(
     let is_resumed =
         progress.position(members.all().iter().map(|member| member.id), Instant::now()).is_some();
     let Some(compactable) = compactable.filter(|_| !is_resumed) else { return false };
-    if let Err(why) = on_demand::prove_equal(&members.voters, compactable).await {
+    if let Err(why) = on_demand::prove_equal(members, compactable).await {
         tracing::info!("all keys are read, because {}", why.message(|_| None));
         return false;
     }
@@ -149,7 +149,7 @@ async fn compare_lists(members: &Connected, depth: Depth) -> Result<Compared, No
     if groups.differ() {
         return Ok(groups.into_compared(Subject::Revisions));
     }
-    // A large database is transferred only in a round that reads all its keys anyway.
+    // A large database is transferred only in a round that compares all its keys.
     let stored = if depth == Depth::Keys || !members.is_large {
         stored::compare_stored(&members.voters).await?
     } else {

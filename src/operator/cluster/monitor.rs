@@ -93,8 +93,7 @@ impl Monitor {
         if addresses.is_empty() {
             return std::future::pending().await;
         }
-        let heartbeat = |address: &Address| Heartbeat::new(address.clone(), identity.clone());
-        let mut heartbeats: Vec<_> = addresses.values().map(heartbeat).collect();
+        let mut heartbeats = Heartbeat::of_each(addresses.values(), identity.as_ref());
         let mut ticks = tokio::time::interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut revision = None;

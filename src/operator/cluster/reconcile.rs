@@ -123,11 +123,13 @@ async fn observe_cluster(
     let comparison_request = object.annotations().get(names::COMPARE).cloned();
     let mut observed = observe(context, &desired, object.status.as_ref(), comparison_request).await?;
     // A member that does not answer may have a new Pod, which the watch has not reported yet.
-    if has_cached_pods && health_has_changed(object, &observed) {
+    // When a zone fails, a list of Pods for each cluster would delay all reports, so the watch is trusted while some member answers.
+    let has_answer = observed.survey.values().any(Result::is_ok);
+    if has_cached_pods && health_has_changed(object, &observed) && !(context.view.is_crowded && has_answer) {
         if let Some(cache) = context.cache() {
             cache.forget("Pod");
             // If no member answers, the operator's certificate may have been renewed.
-            if observed.survey.values().all(Result::is_err) {
+            if !has_answer {
                 cache.forget("Secret");
             }
         }

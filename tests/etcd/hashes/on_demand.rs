@@ -25,6 +25,9 @@ async fn compacted(minor: &'static str, key_of_compactions: &str) -> Etcd {
     let etcd = Etcd::start(Settings::of(minor).members(3).flag("strict-reconfig-check", false)).await;
     etcd.put("/old", "OLD-1000").await;
     etcd.fill("/data/", 2000, 1000).await;
+    for _ in 0..20 {
+        etcd.put("/filler", "").await;
+    }
     etcd.put(key_of_compactions, "0").await;
     let mut client = etcd.client().await;
     let revision = etcd.head().await;
@@ -48,11 +51,15 @@ async fn compare(etcd: &Etcd, members: &Participants) -> (usize, u64) {
 }
 
 async fn compare_on_demand(etcd: &Etcd, outlived: i64) -> (usize, u64) {
+    compare(etcd, &compactable(etcd, outlived).await).await
+}
+
+async fn compactable(etcd: &Etcd, outlived: i64) -> Participants {
     let mut members = participants(etcd).await;
     for member in members.values_mut() {
         member.compactable = Some(Compactable { outlived, used_bytes: 64 << 20 });
     }
-    compare(etcd, &members).await
+    members
 }
 
 #[tokio::test]
@@ -123,7 +130,38 @@ async fn the_compactions_of_a_kube_apiserver_go_on() {
 }
 
 #[tokio::test]
-async fn a_long_history_is_neither_watched_nor_compacted() {
+async fn a_copy_of_the_key_of_a_kube_apiserver_permits_no_compaction() {
+    let etcd = compacted("3.6", "/tick").await;
+    etcd.put("compact_rev_key", "2").await;
+    assert_eq!(compare_on_demand(&etcd, NONE_OUTLIVED).await, (1, 3));
+}
+
+#[tokio::test]
+async fn a_history_of_several_windows_is_compared_whole() {
+    let mut etcd = compacted("3.6", "/tick").await;
+    for number in 0..9 {
+        etcd.put(format!("/window/{number}"), format!("WIN-{number}")).await;
+    }
+    for damaged in [None, Some(4), Some(5)] {
+        let change =
+            damaged.map(|number| [format!("WIN-{number}"), format!("BAD-{number}")].map(String::into_bytes));
+        if let Some([right, wrong]) = &change {
+            etcd.damage(1, right, wrong).await;
+        }
+        let mut members = compactable(&etcd, ALL_OUTLIVED).await;
+        for member in members.values_mut() {
+            member.page_keys = 2;
+        }
+        let (groups, sent) = compare(&etcd, &members).await;
+        assert_eq!((groups, sent > 0), if change.is_some() { (2, true) } else { (1, false) });
+        if let Some([right, wrong]) = &change {
+            etcd.damage(1, wrong, right).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_long_history_is_not_compacted() {
     let etcd = compacted("3.6", "/tick").await;
     let before = of_each(&etcd, COMPACTED).await[0];
     for _ in 0..12 {
