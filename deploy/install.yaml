@@ -7888,7 +7888,7 @@ rules:
   - apiGroups: [""]
     resources: [pods/resize]
     verbs: [patch]
-  # Why members refuse each other: only etcd's log says that. And which backup an EtcdRestore has checked.
+  # Why members refuse each other: only etcd's log says that. And a learner's hash, and which backup an EtcdRestore has checked.
   - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]

@@ -35,7 +35,7 @@ const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");
 const DISTANCE: Duration = Duration::from_millis(100);
 /// A command is repeated up to this many times, as long as its runs have taken less than [`REPEAT_WITHIN`].
 const RUNS: usize = 5;
-const REPEAT_WITHIN: Duration = Duration::from_secs(1);
+const REPEAT_WITHIN: Duration = Duration::from_secs(6);
 const HEAD: &str =
     "| input | distance | command | s | etcd's CPU, s | etcdctl | s | etcd's CPU, s | ratio of times |";
 /// All keys have one of ten prefixes below `/app/`.
@@ -54,7 +54,7 @@ const COMMANDS: [(&str, &str, &str); 11] = [
     ("history", "history /app/0/00001 --endpoints ALL", "get /app/0/00001 --endpoints ONE"),
     ("mirror --dry-run", "mirror --dry-run --source ONE --target EMPTY", GET),
     ("backup save", "backup save FILES/backup.db --endpoints ALL", SNAPSHOT),
-    ("diff --from", "diff --from FILES/backup.db --endpoints ALL", GET),
+    ("diff --from", "diff --from FILES/backup.db --prefix /app/ --endpoints ALL", GET),
     ("restore-keys", "restore-keys --from FILES/backup.db --prefix /app/ --endpoints ALL", GET),
     ("restore-keys --yes", "restore-keys --from FILES/backup.db --prefix /app/ --yes --endpoints ALL", GET),
 ];

@@ -41,7 +41,7 @@ pub(crate) async fn measure() {
     writeln!(table, "| a bare learner's join, without load | {:.1} | | | |", begun.elapsed().as_secs_f64())
         .unwrap();
     table += &compare(&etcd, "with the learner, by all keys", false).await;
-    table += &compare(&etcd, "with the learner, voters by the hash", true).await;
+    table += &compare(&etcd, "with the learner, by a compaction's hash", true).await;
     println!("{table}");
     shared::write_section("removal", &format!("{table}\n{}", shared::measured(&load)));
 }
@@ -89,10 +89,12 @@ async fn participants(etcd: &Etcd, may_compact: bool) -> Participants {
         let answer = answer.unwrap();
         let compactable =
             Compactable { outlived: answer.revision, used_bytes: answer.db_used_bytes.unsigned_abs() };
+        let log =
+            (0..etcd.size()).find(|member| address(*member).dial == dial).map(|member| etcd.live_log(member));
         let member = Participant::new(Address { dial, name: String::new() }, &answer, limits);
         members.insert(
             answer.member_id,
-            Participant { compactable: may_compact.then_some(compactable), ..member },
+            Participant { compactable: may_compact.then_some(compactable), log, ..member },
         );
     }
     members

@@ -5,6 +5,9 @@
 //! member), and silently skip members that do not answer. Only a strict majority of equal hashes shows which member is wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::pin::Pin;
+use std::sync::Arc;
 
 use crate::MemberId;
 use crate::address::{Address, ClientIdentity, Login};
@@ -57,6 +60,14 @@ pub struct Participant {
     pub sizing: Option<Sizing>,
     /// With `None`, the comparison compacts nothing.
     pub compactable: Option<Compactable>,
+    /// Without its log, a learner's keys are read.
+    pub log: Option<Arc<dyn MemberLog>>,
+}
+
+/// Where etcd's log of one member is read.
+pub trait MemberLog: Debug + Send + Sync {
+    /// `None` if the log cannot be read in time.
+    fn last_lines(&self) -> Pin<Box<dyn Future<Output = Option<String>> + Send + '_>>;
 }
 
 /// The permission to compact one more revision, and to compare the members by its hash.
@@ -78,6 +89,7 @@ impl Participant {
             page_keys: limits.page_keys(used_bytes),
             sizing: Some(Sizing { limits, used_bytes }),
             compactable: None,
+            log: None,
         }
     }
 }

@@ -6,7 +6,7 @@ use etcd_client::{Client as Etcd, CompactionOptions};
 use kube::ResourceExt as _;
 use quorate::api::cluster::MemberStatus;
 use quorate::api::condition::ALL_MEMBERS_HEALTHY;
-use quorate_etcd::metrics::SENT;
+use quorate_etcd::metrics::{COMPACTED, SENT};
 use quorate_plan::names::COMPARE;
 use serde_json::json;
 use tokio::time::sleep;
@@ -58,6 +58,45 @@ async fn compactions_replace_the_reading_of_keys_and_find_a_changed_value() {
         change_value_unnoticed(story, &follower.name, "/balance0").await;
         compact_times(2).await;
         verified(story, 3, &[&follower]).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_compaction_on_demand_replaces_the_reading_of_keys_and_finds_a_changed_value() {
+    story("on-demand", async |story| {
+        create(story, 40).await;
+        let (mut etcd, follower) = leader_and_follower(story).await;
+        etcd.put("compact_rev_key", "0", None).await.unwrap();
+        story.write("/history", 40).await;
+        compact(&mut etcd).await;
+        let read = async |name| story.metrics(&follower.name).await.whole(name).unwrap();
+        let (compacted, sent) = (read(COMPACTED).await, read(SENT).await);
+        story.patch(json!({"repair": {"compareInterval": "10s"}})).await;
+        let has_compacted_twice = async || (read(COMPACTED).await >= compacted + 2).then_some(());
+        eventually("the operator has compared twice", has_compacted_twice).await;
+        let sent = read(SENT).await - sent;
+        assert!(sent < 400_000, "{sent}");
+        assert_eq!(read("etcd_mvcc_hash_rev_duration_seconds_count").await, 0);
+
+        change_value_unnoticed(story, &follower.name, "/balance0").await;
+        verified(story, 3, &[&follower]).await;
+
+        story.patch(json!({"repair": {"compareInterval": "24h"}})).await;
+        let status = verified(story, 3, &[]).await;
+        let (leaving, staying) = status.members.split_first().unwrap();
+        let sent_by = async |member: &MemberStatus| story.metrics(&member.name).await.whole(SENT).unwrap();
+        let sent = async || futures::future::join_all(staying.iter().map(sent_by)).await.iter().sum::<u64>();
+        let mut etcd = story.etcd(status.leader.as_ref().unwrap()).await;
+        story.write("/history", 40).await;
+        compact(&mut etcd).await;
+        let before = sent().await;
+        assert_eq!(quorate(&["replace", "main", &leaving.name, "-n", &story.namespace]).0, Some(0));
+        let status = verified(story, 3, &[leaving]).await;
+        let new =
+            status.members.iter().find(|member| staying.iter().all(|old| old.name != member.name)).unwrap();
+        let sent = sent().await - before + sent_by(new).await;
+        assert!(sent < 2_000_000, "a replacement reads no member: {sent}");
     })
     .await;
 }

@@ -1,13 +1,14 @@
 //! The requests of a comparison. Each has a deadline, and its answer must come from the member that was meant.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_client::{Client, Error, GetOptions, GetResponse, KeyValue, ResponseHeader, StatusResponse};
 use futures::future::join_all;
 use quorate_etcd::MemberId;
 use quorate_etcd::error::is_from_server;
-use quorate_etcd::hash::{Participant, Participants};
+use quorate_etcd::hash::{MemberLog, Participant, Participants};
 use quorate_etcd::read_limits::Sizing;
 
 use crate::connect::{ConnectError, Dialer};
@@ -119,6 +120,7 @@ impl Connected {
             if member.learner { &mut learners } else { &mut voters }.push(Member {
                 id: *id,
                 is_leader: member.is_leader,
+                log: member.log.clone(),
                 client,
             });
         }
@@ -157,6 +159,7 @@ pub(super) async fn ask_each<'a, T, F: Future<Output = Result<T, NotCompared>>>(
 pub(super) struct Member {
     pub(super) id: MemberId,
     pub(super) is_leader: bool,
+    pub(super) log: Option<Arc<dyn MemberLog>>,
     client: Client,
 }
 

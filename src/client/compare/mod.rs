@@ -6,7 +6,9 @@
 mod compactions;
 mod differences;
 mod groups;
+mod history;
 mod keys;
+mod learner;
 mod lists;
 mod lockstep;
 mod member;
@@ -26,6 +28,7 @@ use self::groups::Groups;
 pub use self::lists::{Item, Partial};
 pub(crate) use self::lockstep::Lockstep;
 pub(crate) use self::member::Connected;
+use self::member::ask_each;
 pub use self::member::{NotCompared, Record};
 use crate::connect::Dialer;
 use crate::error::EtcdError;
@@ -60,7 +63,7 @@ pub async fn compare(
     if keys.differs() { Ok(keys) } else { lists.and(Ok(keys)) }
 }
 
-/// Whether the hash of a new compaction shows that the voters are equal. Learners refuse a hash, so they are read beside one voter.
+/// Whether the hash of a new compaction shows that the members are equal. Learners for which it does not are read beside one voter.
 async fn are_equal_by_hash(
     members: &Connected,
     compactable: Option<Compactable>,
@@ -69,14 +72,20 @@ async fn are_equal_by_hash(
     let is_resumed =
         progress.position(members.all().iter().map(|member| member.id), Instant::now()).is_some();
     let Some(compactable) = compactable.filter(|_| !is_resumed) else { return false };
-    if let Err(why) = on_demand::prove_equal(members, compactable).await {
-        tracing::info!("all keys are read, because {}", why.message(|_| None));
-        return false;
-    }
-    tracing::info!("the voters have equal hashes for a new compaction");
-    if members.learners.is_empty() {
+    let proof = match on_demand::prove_equal(members, compactable).await {
+        Ok(proof) => proof,
+        Err(why) => {
+            tracing::info!("all keys are read, because {}", why.message(|_| None));
+            return false;
+        }
+    };
+    let learners =
+        ask_each(&members.learners, |learner| learner::prove_equal(learner, &members.voters, &proof));
+    let Err(why) = learners.await else {
+        tracing::info!("the members have equal hashes for a new compaction");
         return true;
-    }
+    };
+    tracing::info!("the keys of learners are read, because {}", why.message(|_| None));
     let follower = members.voters.iter().min_by_key(|voter| voter.is_leader).cloned();
     let with_learners =
         Connected { voters: follower.into_iter().collect(), learners: members.learners.clone(), ..*members };

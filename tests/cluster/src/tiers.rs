@@ -76,6 +76,7 @@ pub(crate) const STORIES: &[&str] = &[
     "heal::two_wiped_members",
     "faults::ill::the_clients_of_a_member",
     "witnesses::a_replacement",
+    "comparisons::a_compaction_on_demand",
     "campaign::a_repair_leaves",
     "precedence::the_only_voter",
     "recovery::pods_that_are_deleted",

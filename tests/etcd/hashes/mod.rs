@@ -91,6 +91,7 @@ async fn participants(etcd: &Etcd) -> Participants {
                 .page_keys(status.db_size().unsigned_abs()),
             sizing: None,
             compactable: None,
+            log: None,
         };
         all.insert(MemberId(status.header().unwrap().member_id()), participant);
     }

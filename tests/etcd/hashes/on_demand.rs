@@ -80,12 +80,25 @@ async fn equal_voters_are_not_read_and_any_changed_value_is_found() {
 }
 
 #[tokio::test]
-async fn a_learner_is_read_beside_one_voter() {
-    let mut etcd = compacted("3.6", "/tick").await;
-    etcd.add_learner().await;
-    assert_eq!(compare_on_demand(&etcd, ALL_OUTLIVED).await, (1, 2));
-    etcd.damage(3, b"OLD-1000", b"OLD-9000").await;
-    assert_eq!(compare_on_demand(&etcd, ALL_OUTLIVED).await.0, 2);
+async fn a_learner_is_compared_by_its_log_or_else_read_beside_one_voter() {
+    for minor in minors() {
+        let mut etcd = compacted(minor, "/tick").await;
+        etcd.put("/deleted", "").await;
+        etcd.client().await.delete("/deleted", None).await.unwrap();
+        etcd.add_learner().await;
+        let with_log = async |etcd: &Etcd| {
+            let mut members = compactable(etcd, ALL_OUTLIVED).await;
+            members.values_mut().find(|member| member.learner).unwrap().log = Some(etcd.live_log(3));
+            compare(etcd, &members).await
+        };
+        assert_eq!(compare_on_demand(&etcd, ALL_OUTLIVED).await, (1, 2));
+        assert_eq!(with_log(&etcd).await, (1, 0), "etcd {minor}");
+        for (right, wrong) in [(b"OLD-1000", b"OLD-9000"), (b"NEW-1000", b"NEW-9000")] {
+            etcd.damage(3, right, wrong).await;
+            assert_eq!(with_log(&etcd).await.0, 2, "etcd {minor}");
+            etcd.damage(3, wrong, right).await;
+        }
+    }
 }
 
 /// In a cluster that was quiet, the revision after the last compaction can be seconds old.

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use etcd_client::{
     Certificate, Client, ConnectOptions, GetOptions, Identity, MemberAddOptions, Permission, TlsOptions,
 };
+use quorate_etcd::hash::MemberLog;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -201,6 +202,11 @@ impl Etcd {
     /// The log of a member.
     pub fn log(&self, member: usize) -> String {
         self.members[member].log()
+    }
+
+    /// A member's log, as a comparison reads it.
+    pub fn live_log(&self, member: usize) -> std::sync::Arc<dyn MemberLog> {
+        std::sync::Arc::new(LogFile(self.members[member].log_file()))
     }
 
     /// Process ID of a running member.
@@ -613,4 +619,13 @@ fn stands_still(process: u32) -> bool {
     let threads = fs::read_dir(format!("/proc/{process}/task")).unwrap().flatten();
     let mut states = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
     states.all(|stat| stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T')))
+}
+
+#[derive(Debug)]
+struct LogFile(PathBuf);
+
+impl MemberLog for LogFile {
+    fn last_lines(&self) -> std::pin::Pin<Box<dyn Future<Output = Option<String>> + Send + '_>> {
+        Box::pin(std::future::ready(fs::read_to_string(&self.0).ok()))
+    }
 }

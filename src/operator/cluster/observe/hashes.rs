@@ -12,14 +12,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use quorate_api::cluster::EtcdClusterStatus;
+use kube::{Api, Client};
+use quorate_api::cluster::{EtcdClusterStatus, LogLevel};
 use quorate_api::consistency::RemovalCheckState;
 use quorate_api::duration::parse_duration;
 use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
 use quorate_etcd::error::MemberError;
 use quorate_etcd::hash::{
-    Compactable, Compared, Comparison, Depth, KeyHash, Subject, compare, group_by_hash,
+    Compactable, Compared, Comparison, Depth, KeyHash, MemberLog, Subject, compare, group_by_hash,
 };
 use quorate_etcd::membership::Members;
 use quorate_etcd::progress::Progress;
@@ -35,6 +36,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::compactions::{Compactions, Evidence};
 use super::copies::SnapshotCounters;
+use super::pod_log::PodLog;
 use super::retention::Retention;
 use super::revisions::Revisions;
 use crate::clock::Clock;
@@ -87,6 +89,8 @@ pub(crate) struct HashRounds {
     retention: Retention,
     /// Whether a round may compact, as of the last observation.
     compactable: Option<Compactable>,
+    /// The logs of the learners, if etcd logs its hashes.
+    learner_logs: BTreeMap<MemberId, Arc<dyn MemberLog>>,
     /// The groups by etcd's hash, if only one round has found them.
     unconfirmed: Option<BTreeSet<BTreeSet<MemberId>>>,
     /// The last value of the annotation that requests a comparison.
@@ -120,6 +124,7 @@ enum Reply {
 #[derive(Clone, Copy)]
 pub(super) struct Environment<'a> {
     pub(super) etcd: &'a Arc<dyn Members>,
+    pub(super) client: &'a Client,
     pub(super) clock: &'a Clock,
     /// Number of EtcdClusters.
     pub(super) clusters: u32,
@@ -129,7 +134,7 @@ impl HashRounds {
     /// Adds to `observed` the result of the last comparison, and starts the next one when it is due.
     pub(super) async fn observe(
         &mut self,
-        Environment { etcd, clock, clusters }: Environment<'_>,
+        Environment { etcd, client, clock, clusters }: Environment<'_>,
         desired: &Desired,
         status: Option<&EtcdClusterStatus>,
         observed: &mut Observed,
@@ -141,6 +146,7 @@ impl HashRounds {
         self.note_voters(&voters);
         self.note_request(observed);
         self.note_retention(desired, observed, &voters);
+        self.learner_logs = learner_logs(client, desired, observed);
         self.check_compactions(etcd, observed, &voters).await;
         let is_healthy = status.is_some_and(|status| status.reason == Some(Reason::Healthy.to_string()));
         let (at, starts) = self
@@ -452,7 +458,8 @@ impl HashRounds {
         let learners = participating_learners(observed);
         let mut members =
             observed.participants(|answer| !answer.learner || learners.contains(&answer.member_id));
-        for member in members.values_mut() {
+        for (id, member) in &mut members {
+            member.log = self.learner_logs.get(id).cloned();
             member.compactable = self.compactable.filter(|_| !self.must_read_keys());
         }
         let etcd = Arc::clone(etcd);
@@ -554,6 +561,19 @@ fn participating_learners(observed: &Observed) -> BTreeSet<MemberId> {
         .into_keys()
         .filter(|id| removal_waits || is_disputed(id))
         .collect()
+}
+
+fn learner_logs(
+    client: &Client,
+    desired: &Desired,
+    observed: &Observed,
+) -> BTreeMap<MemberId, Arc<dyn MemberLog>> {
+    let logs_hashes = matches!(desired.spec.log_level, LogLevel::Debug | LogLevel::Info);
+    let log = |(name, answer): (&String, &Answer)| -> (MemberId, Arc<dyn MemberLog>) {
+        let pods = Api::namespaced(client.clone(), &desired.namespace);
+        (answer.member_id, Arc::new(PodLog { pods, name: name.clone() }))
+    };
+    observed.known_answers().filter(|(_, answer)| answer.learner && logs_hashes).map(log).collect()
 }
 
 fn is_large(observed: &Observed) -> bool {

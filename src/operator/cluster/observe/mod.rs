@@ -11,6 +11,7 @@ pub(crate) mod hashes;
 mod nodes;
 pub(crate) mod objects;
 mod peers;
+mod pod_log;
 mod retention;
 mod revisions;
 mod silence;
@@ -162,8 +163,12 @@ async fn observe_comparison(
     observed: &mut Observed,
 ) {
     let mut rounds = context.memory.take(&desired.uid, |state| &mut state.hash_rounds);
-    let environment =
-        Environment { etcd: &context.etcd, clock: &context.clock, clusters: context.view.objects };
+    let environment = Environment {
+        etcd: &context.etcd,
+        client: &context.client,
+        clock: &context.clock,
+        clusters: context.view.objects,
+    };
     rounds.observe(environment, desired, status, observed).await;
     context.memory.change(&desired.uid, |state| state.hash_rounds = rounds);
 }
