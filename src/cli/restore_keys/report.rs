@@ -73,7 +73,9 @@ impl<'a> Report<'a> {
             })
             .collect();
         let left = if self.arguments.yes {
-            restore(client, &wanted, value).await.context("not all keys were written; repeat the command")?
+            restore(client, &wanted, value)
+                .await
+                .context("not all keys were written; when the cause is gone, repeat the command")?
         } else if self.arguments.has_until() {
             changed_since_comparison(client, &wanted).await.context("could not compare the keys")?
         } else {
