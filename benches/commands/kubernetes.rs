@@ -17,8 +17,7 @@ use crate::shared::{self, Bench, Spread};
 use crate::{DISTANCE, QUORATE, RUNS, run};
 
 const NAMESPACE: &str = "commands";
-const MANIFEST: &str =
-    r#"{"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": "main"}}"#;
+const MANIFEST: &str = r#"{"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": "main"}, "spec": {}}"#;
 /// The arguments, and the seconds for which the command measures by design.
 const COMMANDS: [(&str, f64); 7] = [
     ("status main", 0.0),

@@ -71,13 +71,15 @@ async fn a_compaction_on_demand_replaces_the_reading_of_keys_and_finds_a_changed
         story.write("/history", 40).await;
         compact(&mut etcd).await;
         let read = async |name| story.metrics(&follower.name).await.whole(name).unwrap();
-        let (compacted, sent) = (read(COMPACTED).await, read(SENT).await);
+        let compacted = read(COMPACTED).await;
+        let before = story.metrics(&follower.name).await;
         story.patch(json!({"repair": {"compareInterval": "10s"}})).await;
         let has_compacted_twice = async || (read(COMPACTED).await >= compacted + 2).then_some(());
         eventually("the operator has compared twice", has_compacted_twice).await;
-        let sent = read(SENT).await - sent;
+        let cost = story.metrics(&follower.name).await.since(&before);
+        let sent = cost.whole(SENT).unwrap();
         assert!(sent < 400_000, "{sent}");
-        assert_eq!(read("etcd_mvcc_hash_rev_duration_seconds_count").await, 0);
+        assert_eq!(cost.whole("etcd_mvcc_hash_rev_duration_seconds_count"), Some(0));
 
         change_value_unnoticed(story, &follower.name, "/balance0").await;
         verified(story, 3, &[&follower]).await;

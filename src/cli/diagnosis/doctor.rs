@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{OptionFuture, join_all};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
@@ -79,10 +79,14 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if let Some(name) = name {
         let host = target.connection.open().await?;
         let cluster = status::freshness::read_one(&host, name).await?;
-        facts.schedules = status::backups::list_schedules(&host, name).await.ok();
         let members =
             format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);
-        pods = bundle::list_pods(&host, Some(&host.namespace), &members).await.unwrap_or_else(|problem| {
+        let (schedules, listed) = tokio::join!(
+            status::backups::list_schedules(&host, name),
+            bundle::list_pods(&host, Some(&host.namespace), &members)
+        );
+        facts.schedules = schedules.ok();
+        pods = listed.unwrap_or_else(|problem| {
             unchecked.push(format!("the members' memory: {problem}"));
             Vec::new()
         });
@@ -135,19 +139,28 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
                     add_metrics(bundle, &answers, [&before, &after])?;
                 }
             }
-            facts.leases = count_leases(&members).await;
-            // The comparison comes after the measurement, so that its requests are not in the metrics.
-            if facts.separate_logs.is_none() {
-                (facts.data, advice) = compare_data(&members, &facts, &mut unchecked).await;
-            }
-            if let Some((host, name)) = &kubernetes {
-                match read_orphaned_fences(host, name, &members).await {
-                    Ok(found) => fences = found,
-                    Err(error) => unchecked.push(format!("the mirrors' fences: {error:#}")),
-                }
-            }
+            // These come after the measurement, so that their requests are not in the metrics.
             let cluster = kubernetes.as_ref().map(|(host, name)| (host, name.as_str()));
-            match Box::pin(read_abandoned_copies(cluster, &members)).await {
+            let is_one_cluster = facts.separate_logs.is_none();
+            let (leases, compared, orphaned, copies) = tokio::join!(
+                count_leases(&members),
+                OptionFuture::from(is_one_cluster.then(|| Box::pin(compare_data(
+                    &members,
+                    &facts,
+                    &mut unchecked
+                )))),
+                OptionFuture::from(
+                    cluster.map(|(host, name)| Box::pin(read_orphaned_fences(host, name, &members)))
+                ),
+                Box::pin(read_abandoned_copies(cluster, &members)),
+            );
+            facts.leases = leases;
+            (facts.data, advice) = compared.unwrap_or((Data::NotAsked, None));
+            match orphaned.transpose() {
+                Ok(found) => fences = found.unwrap_or_default(),
+                Err(error) => unchecked.push(format!("the mirrors' fences: {error:#}")),
+            }
+            match copies {
                 Ok(found) => abandoned = found,
                 Err(error) => unchecked.push(format!("keys that a deleted mirror has left: {error:#}")),
             }

@@ -60,5 +60,5 @@ fn logged_hash(line: &str, revision: i64) -> Option<u64> {
     let fields: Value = serde_json::from_str(line).ok()?;
     let number = |name| fields.get(name).and_then(Value::as_i64);
     let is_wanted = number("revision") == Some(revision) && number("compact-revision") == Some(revision - 1);
-    fields.get("hash").filter(|_| is_wanted)?.as_u64()
+    if is_wanted { fields.get("hash")?.as_u64() } else { None }
 }
