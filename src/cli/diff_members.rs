@@ -17,6 +17,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::comparison::{how_to_request, participants, survey_until_stable};
+use crate::diagnosis::source::require_permission;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
@@ -94,6 +95,9 @@ impl BetweenMembers {
         let survey = &survey_until_stable(&members, members.survey.clone()).await;
         if let Some(what) = describe_split(survey) {
             return Err(Problem::Other(what).into());
+        }
+        if members.best().is_err() {
+            require_permission(&members, survey).await?;
         }
         members.best()?;
         let compared = participants(&members, survey);

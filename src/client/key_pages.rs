@@ -13,6 +13,8 @@ use crate::sizes::largest_entries;
 
 /// The size that a page should have, going by the values of the last one.
 const PAGE_BYTES: u64 = 1 << 20;
+/// A page has at most this many times the keys of the last one.
+const GROWTH: u64 = 8;
 /// The client refuses larger answers, so that it needs little memory.
 const MAX_PAGE_BYTES: usize = 4 << 20;
 /// The limit for an answer with a single key, which may be larger than a page.
@@ -195,7 +197,7 @@ impl KeyPages {
         let most_keys = self.measured.map_or(self.most_keys, |measured| measured.keys);
         let keys_per_page = answers.iter().copied().filter_map(fitting_keys).fold(most_keys, u64::min).max(1);
         if let Some(page) = answers.iter().copied().filter_map(full_page).min_by_key(|page| page.last) {
-            self.limit = keys_per_page.min(self.limit * 2);
+            self.limit = keys_per_page.min(self.limit * GROWTH);
             self.ranges.continue_after(page, keys_per_page);
         } else {
             self.limit = keys_per_page.min(self.limit);

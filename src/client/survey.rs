@@ -226,11 +226,12 @@ fn active_peers(metrics: &Metrics) -> Result<BTreeSet<MemberId>, NoAnswer> {
 /// least as new as the read before it (the linearizable list of etcd 3.5+ takes the same two steps).
 async fn ask_quorum(client: &mut Client) -> Result<QuorumAnswer, etcd_client::Error> {
     client.get("\0", Some(GetOptions::new().with_count_only())).await?;
-    let list = client.member_list().await?;
+    let (mut cluster, mut maintenance) = (client.cluster_client(), client.maintenance_client());
+    let (list, status) = futures::try_join!(cluster.member_list(), maintenance.status())?;
     let members = to_listed_members(&list);
     // etcd puts every request for alarms through its raft log, so each survey would grow the log of a quiet cluster.
     // The status lists alarms too, and after the read above it is just as current.
-    if !client.status().await?.errors().iter().any(|error| error.contains("alarm:")) {
+    if !status.errors().iter().any(|error| error.contains("alarm:")) {
         return Ok(QuorumAnswer { members, alarms: Vec::new() });
     }
     let alarms = client.alarm(AlarmAction::Get, AlarmType::None, None).await?;

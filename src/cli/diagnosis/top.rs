@@ -149,7 +149,7 @@ impl Watch {
         })
         .await?;
         let address = members.addresses.get(&member).context("its address is not known")?;
-        let probe = members.dialer.connect(address).await?;
+        let probe = members.dialer.connect_to_watch(address).await?;
         Ok(Self {
             member,
             stream,
@@ -230,9 +230,8 @@ async fn take_first_sample(
     prefix: &[u8],
 ) -> anyhow::Result<(Members, Vec<Result<Metrics, NoAnswer>>, Watch)> {
     let members = arguments.metrics.open(&arguments.target, arguments.name.as_deref()).await?;
-    let before = read_metrics(&members).await.iter().map(parse_metrics).collect();
-    let watch = Watch::open(&members, prefix).await?;
-    Ok((members, before, watch))
+    let (pages, watch) = tokio::join!(read_metrics(&members), Box::pin(Watch::open(&members, prefix)));
+    Ok((members, pages.iter().map(parse_metrics).collect(), watch?))
 }
 
 async fn show_until_interrupted(arguments: &Arguments) -> anyhow::Result<Exit> {

@@ -46,12 +46,19 @@ pub async fn find_differences<T>(
     let mut differences = Differences::of_revisions(members).await?;
     let voters = &members.voters;
     let lease = |(id, holders)| (Item::new("lease", format!("{id:016x}")), holders);
+    let (accounts, leases, member_lists, compactions, stored) = futures::join!(
+        lists::compare_accounts(voters),
+        lists::compare_leases(voters),
+        lists::compare_member_lists(voters),
+        lists::compare_compactions(voters),
+        stored::compare_stored(voters),
+    );
     differences.items = vec![
-        ("users and roles", lists::compare_accounts(voters).await),
-        ("leases", lists::compare_leases(voters).await.map(|leases| leases.into_iter().map(lease).collect())),
-        ("member lists", lists::compare_member_lists(voters).await),
-        ("compactions", lists::compare_compactions(voters).await),
-        ("passwords and TTLs", stored::compare_stored(voters).await.map(|stored| stored.items())),
+        ("users and roles", accounts),
+        ("leases", leases.map(|leases| leases.into_iter().map(lease).collect())),
+        ("member lists", member_lists),
+        ("compactions", compactions),
+        ("passwords and TTLs", stored.map(|stored| stored.items())),
     ];
     differences.add_keys(members, prefix, limit, keep).await?;
     Ok(differences)

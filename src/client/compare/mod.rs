@@ -123,7 +123,13 @@ pub(crate) async fn compare_keys(
 
 async fn compare_lists(members: &Connected, depth: Depth) -> Result<Compared, NotCompared> {
     let mut groups = Groups::of(&members.voters);
-    let leases = match lists::compare_leases(&members.voters).await {
+    let (leases, accounts, member_lists, compactions) = futures::join!(
+        lists::compare_leases(&members.voters),
+        lists::compare_accounts(&members.voters),
+        lists::compare_member_lists(&members.voters),
+        lists::compare_compactions(&members.voters),
+    );
+    let leases = match leases {
         // Leases are skipped if no voter can list them. Otherwise every comparison would fail, and the cluster would never get a new
         // witness of its data.
         Err(error)
@@ -140,19 +146,19 @@ async fn compare_lists(members: &Connected, depth: Depth) -> Result<Compared, No
     if groups.differ() {
         return Ok(groups.into_compared(Subject::Leases));
     }
-    for holders in lists::compare_accounts(&members.voters).await?.values() {
+    for holders in accounts?.values() {
         groups.split(|id| holders.contains(&id));
     }
     if groups.differ() {
         return Ok(groups.into_compared(Subject::Users));
     }
-    for holders in lists::compare_member_lists(&members.voters).await?.values() {
+    for holders in member_lists?.values() {
         groups.split(|id| holders.contains(&id));
     }
     if groups.differ() {
         return Ok(groups.into_compared(Subject::Members));
     }
-    for holders in lists::compare_compactions(&members.voters).await?.values() {
+    for holders in compactions?.values() {
         groups.split(|id| holders.contains(&id));
     }
     if groups.differ() {

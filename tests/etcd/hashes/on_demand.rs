@@ -4,6 +4,7 @@ use etcd_client::{CompactionOptions, DeleteOptions, GetOptions, WatchOptions};
 use quorate_client::compare::kubernetes_hashes;
 use quorate_client::connect::Dialer;
 use quorate_client::members::Dialled;
+use quorate_etcd::address::Login;
 use quorate_etcd::hash::{Compactable, Depth, Participants, group_by_hash};
 use quorate_etcd::membership::Members as _;
 use quorate_etcd::metrics::{COMPACTED, SENT};
@@ -14,6 +15,8 @@ use quorate_support::size::minors;
 
 use super::cost::{SCANS, compact, of_each};
 use super::participants;
+use crate::backup::urls;
+use crate::program::quorate;
 
 const DATA_BYTES: u64 = 2_000_000;
 /// The revision of a retention that keeps nothing, and of one that may keep all.
@@ -44,7 +47,8 @@ async fn compacted(minor: &'static str, key_of_compactions: &str) -> Etcd {
 async fn compare(etcd: &Etcd, members: &Participants) -> (usize, u64) {
     let sent = async || of_each(etcd, SENT).await.iter().sum::<u64>();
     let before = sent().await;
-    let compared = Dialled::default().compare(members.clone(), None, Depth::Keys, Progress::default()).await;
+    let client = Dialled::default().logged_in(etcd.login().map(|(user, password)| Login { user, password }));
+    let compared = client.compare(members.clone(), None, Depth::Keys, Progress::default()).await;
     let hashes = compared.unwrap().hashes;
     assert_eq!(hashes.len(), members.len());
     (group_by_hash(&hashes).len(), (sent().await - before) / DATA_BYTES)
@@ -77,6 +81,22 @@ async fn equal_voters_are_not_read_and_any_changed_value_is_found() {
         }
         assert_eq!(of_each(&etcd, SCANS).await, [0; 3], "etcd {minor}");
     }
+}
+
+#[tokio::test]
+async fn auth_and_a_restore_do_not_prevent_the_hash() {
+    let mut etcd = compacted("3.6", "/tick").await;
+    let compacted_at = of_each(&etcd, COMPACTED).await[0];
+    etcd.snapshot("backup");
+    etcd.restore("backup", &[]).await;
+    assert_eq!(compare_on_demand(&etcd, ALL_OUTLIVED).await, (1, 0));
+    etcd.enable_auth().await;
+    assert_eq!(compare_on_demand(&etcd, ALL_OUTLIVED).await.0, 1);
+    assert_eq!(of_each(&etcd, SCANS).await, [0; 3]);
+    assert_eq!(of_each(&etcd, COMPACTED).await, [compacted_at + 2; 3]);
+
+    let (code, text) = quorate(&["diff", "--members", "--endpoints", &urls(&etcd)]);
+    assert!(code == Some(4) && text.contains("Log in"), "{text}");
 }
 
 #[tokio::test]
