@@ -13,8 +13,9 @@ use crate::sizes::largest_entries;
 
 /// The size that a page should have, going by the values of the last one.
 const PAGE_BYTES: u64 = 1 << 20;
-/// A page has at most this many times the keys of the last one.
-const GROWTH: u64 = 8;
+/// A page has at most this many times the keys of the last one: at first, and once an answer was too large.
+const FIRST_GROWTH: u64 = 8;
+const CAUTIOUS_GROWTH: u64 = 2;
 /// The client refuses larger answers, so that it needs little memory.
 const MAX_PAGE_BYTES: usize = 4 << 20;
 /// The limit for an answer with a single key, which may be larger than a page.
@@ -30,6 +31,7 @@ pub struct KeyPages {
     /// The limit of the next request, in keys, and the highest limit that the member can bear.
     limit: u64,
     most_keys: u64,
+    growth: u64,
     /// The highest revision that a member had at its last answer.
     head: Option<i64>,
     /// Present until the first page has shown whether a snapshot is worth reading.
@@ -75,6 +77,7 @@ impl KeyPages {
             ranges: KeyRanges::of(prefix),
             limit: 1,
             most_keys: MOST_KEYS,
+            growth: FIRST_GROWTH,
             head: None,
             sizing: None,
             measured: None,
@@ -178,6 +181,7 @@ impl KeyPages {
     /// Returns to pages of one key. The result is whether pages had more before. etcd has built the whole answer that was too large, so
     /// halving the page would make it build several more.
     pub(crate) fn shrink(&mut self) -> bool {
+        self.growth = CAUTIOUS_GROWTH;
         std::mem::replace(&mut self.limit, 1) > 1
     }
 
@@ -197,7 +201,7 @@ impl KeyPages {
         let most_keys = self.measured.map_or(self.most_keys, |measured| measured.keys);
         let keys_per_page = answers.iter().copied().filter_map(fitting_keys).fold(most_keys, u64::min).max(1);
         if let Some(page) = answers.iter().copied().filter_map(full_page).min_by_key(|page| page.last) {
-            self.limit = keys_per_page.min(self.limit * GROWTH);
+            self.limit = keys_per_page.min(self.limit * self.growth);
             self.ranges.continue_after(page, keys_per_page);
         } else {
             self.limit = keys_per_page.min(self.limit);
