@@ -151,7 +151,8 @@ async fn members_without_keys_are_equal_during_a_compaction() {
 async fn only_one_follower_builds_a_page_that_is_too_large() {
     const VALUE: u64 = 1_400_000;
     let etcd = Etcd::start(Settings::of("3.6").members(3)).await;
-    etcd.fill("/entries/", 105, 10).await;
+    // The small values end with a page.
+    etcd.fill("/entries/", 108, 10).await;
     for number in 0..33 {
         etcd.put(format!("/files/{:032x}", id(number)), "x".repeat(VALUE.try_into().unwrap())).await;
     }
