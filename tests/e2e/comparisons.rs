@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::faults::harm::{change_value_unnoticed, signal_etcd};
-use crate::handover::old::shell;
+use crate::handover::old::{shell, try_shell};
 use crate::manual::comparing_now;
 use crate::support::{Story, eventually, measured, quorate, story};
 use crate::witnesses::{create, verified};
@@ -110,16 +110,16 @@ async fn diff_and_resolve_lead_to_a_comparison() {
         let (_, follower) = leader_and_follower(story).await;
         let run = |words: &[&str]| quorate(&[words, &["-n", &story.namespace]].concat());
         let follow = async |advice: &str| shell(story, advice.lines().last().unwrap()).await;
-        let [request, result] = comparing_now().try_into().unwrap();
         let is_answered = async || {
             let value = story.cluster().await.annotations()[COMPARE].clone();
-            let is_quoted = async || shell(story, &result).await.contains(&value).then_some(());
+            let is_quoted =
+                async || story.status().await.compared_request.filter(|answered| *answered == value);
             eventually("the request is answered", is_quoted).await;
             // The value of a request is the time in seconds.
             sleep(Duration::from_secs(1)).await;
             value
         };
-        shell(story, &request).await;
+        shell(story, &comparing_now()).await;
         let first = is_answered().await;
         let (code, _, errors) = run(&["resolve", "main", "--keep=main-0"]);
         assert!(code != Some(0) && errors.contains("Manual first"), "{errors}");
@@ -130,7 +130,8 @@ async fn diff_and_resolve_lead_to_a_comparison() {
         change_value_unnoticed(story, &follower.name, "/balance0").await;
         let (code, listed, errors) = run(&["diff", "main", "--members"]);
         assert!(code == Some(1) && listed.contains("has not found this yet"), "{listed}{errors}");
-        follow(&listed).await;
+        let (are_equal, printed) = try_shell(story, listed.lines().last().unwrap()).await;
+        assert!(!are_equal && printed.contains("have differed"), "{printed}");
         verified(story, 3, &[&follower]).await;
     })
     .await;

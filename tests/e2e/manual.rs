@@ -118,20 +118,12 @@ async fn shell(story: &Story, script: &str) {
 /// The commands of the guide for a tie, with the member that the user chooses. `witnesses` brings that state about.
 pub(crate) fn deciding_a_tie(member: &str) -> Vec<Vec<String>> {
     let words = |line: &str| line.replace("main-1", member).split(' ').skip(2).map(str::to_owned).collect();
-    script("docs/guides/consistency.md")
-        .lines()
-        .filter(|line| line.starts_with("kubectl quorate"))
-        .map(words)
-        .collect()
+    block("docs/guides/consistency.md", "kubectl quorate diff").lines().map(words).collect()
 }
 
-/// The commands that request a comparison, and show its result.
-pub(crate) fn comparing_now() -> Vec<String> {
-    script("docs/guides/consistency.md")
-        .lines()
-        .filter(|line| !line.starts_with("kubectl quorate"))
-        .map(str::to_owned)
-        .collect()
+/// The command that requests a comparison, and waits for its result.
+pub(crate) fn comparing_now() -> String {
+    command("docs/guides/consistency.md", "kubectl quorate compare")
 }
 
 async fn create(story: &Story) {
