@@ -20,7 +20,7 @@ const MAX_WINDOWS: i64 = 64;
 /// etcd sends a watcher that is behind this many revisions at a time, ten times a second.
 const MAX_WINDOW_REVISIONS: i64 = 1000;
 const WINDOW_DEADLINE: Duration = Duration::from_secs(10);
-/// The changed keys are kept up to this size, each with this overhead.
+/// The keys of the changes are kept up to this size, each with this overhead.
 const MAX_KEPT_BYTES: usize = 4 << 20;
 const BYTES_PER_KEPT_KEY: usize = 64;
 
@@ -39,15 +39,14 @@ impl HistoryLimits {
     }
 }
 
-/// Each key with the hash of its last record; `None` if it is deleted.
-pub(super) type ChangedKeys = Vec<(Vec<u8>, Option<u32>)>;
+/// The hash of each record, by its revision and key; `None` for a deletion.
+pub(super) type Changes = BTreeMap<(i64, Vec<u8>), Option<u32>>;
 
 #[derive(Default)]
 pub(super) struct History {
     pub(super) hash: u32,
     bytes: u64,
-    /// The revision and the hash of each key's last change.
-    last_changes: BTreeMap<Vec<u8>, (i64, Option<u32>)>,
+    changes: Changes,
     kept_bytes: usize,
 }
 
@@ -83,9 +82,8 @@ impl History {
     }
 
     /// `None` if there are too many.
-    pub(super) fn into_changed_keys(self) -> Option<ChangedKeys> {
-        let keys = self.last_changes.into_iter().map(|(key, (_, hash))| (key, hash));
-        (self.kept_bytes <= MAX_KEPT_BYTES).then(|| keys.collect())
+    pub(super) fn into_changes(self) -> Option<Changes> {
+        (self.kept_bytes <= MAX_KEPT_BYTES).then_some(self.changes)
     }
 
     /// Adds the changes of these revisions, or stops beyond `max_bytes`.
@@ -120,14 +118,10 @@ impl History {
         let hash = hash_of(pair);
         self.hash = self.hash.wrapping_add(hash);
         self.bytes += (pair.key().len() + pair.value().len()) as u64;
-        let change = (pair.mod_revision(), (event.event_type() == EventType::Put).then_some(hash));
-        match self.last_changes.get_mut(pair.key()) {
-            Some(last) if last.0 <= change.0 => *last = change,
-            None if self.kept_bytes <= MAX_KEPT_BYTES => {
-                self.kept_bytes += pair.key().len() + BYTES_PER_KEPT_KEY;
-                self.last_changes.insert(pair.key().to_vec(), change);
-            }
-            Some(_) | None => {}
+        self.kept_bytes += pair.key().len() + BYTES_PER_KEPT_KEY;
+        if self.kept_bytes <= MAX_KEPT_BYTES {
+            let record = (event.event_type() == EventType::Put).then_some(hash);
+            self.changes.insert((pair.mod_revision(), pair.key().to_vec()), record);
         }
     }
 }

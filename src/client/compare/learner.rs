@@ -26,8 +26,7 @@ pub(super) async fn prove_equal(
 ) -> Result<(), NotCompared> {
     let unknown = |cause| NotCompared::at(learner.id, cause);
     let log = learner.log.as_deref().ok_or_else(|| unknown("logs no hashes"))?;
-    let changed =
-        proof.changed_keys.as_ref().ok_or_else(|| NotCompared::because("too many keys have changed"))?;
+    let changed = proof.changes.as_ref().ok_or_else(|| NotCompared::because("too many keys have changed"))?;
     let hash =
         wait_for_hash(log, proof).await.ok_or_else(|| unknown("has logged no hash of the compaction"))?;
     if hash != u64::from(proof.hash)
@@ -36,8 +35,9 @@ pub(super) async fn prove_equal(
     {
         return Err(unknown("differs from the voters"));
     }
-    let check = async |(key, expected): (Vec<u8>, Option<u32>)| {
-        let options = GetOptions::new().with_serializable().with_revision(proof.head);
+    // Older records count, too: one whose key is damaged can be the current record of another key.
+    let check = async |((revision, key), expected): ((i64, Vec<u8>), Option<u32>)| {
+        let options = GetOptions::new().with_serializable().with_revision(revision);
         let found = learner.range(&key, options, MAX_KEY_BYTES).await?.kvs().first().map(hash_of);
         if found == expected { Ok(()) } else { Err(unknown("differs from the voters in a newer key")) }
     };

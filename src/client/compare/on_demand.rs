@@ -13,7 +13,7 @@ use quorate_etcd::hash::Compactable;
 use tokio::time::timeout;
 
 use super::compactions::{KUBERNETES_KEY, compaction_after, parse_revision};
-use super::history::{ChangedKeys, History, HistoryLimits};
+use super::history::{Changes, History, HistoryLimits};
 use super::member::{Connected, Member, NotCompared, ask_each};
 use super::revisions::read_common_revision;
 use crate::error::EtcdError;
@@ -33,8 +33,8 @@ pub(super) struct Proof {
     /// The last revision that was compared, and the number of keys at it.
     pub(super) head: i64,
     pub(super) keys: i64,
-    /// The keys that have changed between the two revisions, unless they are too many.
-    pub(super) changed_keys: Option<ChangedKeys>,
+    /// The changes between the two revisions, unless they are too many.
+    pub(super) changes: Option<Changes>,
 }
 
 /// `Ok` if the voters have the same records, and otherwise why that is not known.
@@ -73,14 +73,7 @@ pub(super) async fn prove_equal(members: &Connected, compactable: Compactable) -
             return Err(NotCompared::because("their hashes of the compaction differ"));
         }
     }
-    Ok(Proof {
-        compacted: next,
-        hash,
-        compaction_took,
-        head,
-        keys,
-        changed_keys: history.into_changed_keys(),
-    })
+    Ok(Proof { compacted: next, hash, compaction_took, head, keys, changes: history.into_changes() })
 }
 
 /// Whether a kube-apiserver has made the last compaction, and its next one goes beyond the next revision.

@@ -103,6 +103,8 @@ async fn auth_and_a_restore_do_not_prevent_the_hash() {
 async fn a_learner_is_compared_by_its_log_or_else_read_beside_one_voter() {
     for minor in minors() {
         let mut etcd = compacted(minor, "/tick").await;
+        etcd.put("/ole", "renamed").await;
+        etcd.put("/ole", "newer").await;
         etcd.put("/deleted", "").await;
         etcd.client().await.delete("/deleted", None).await.unwrap();
         etcd.add_learner().await;
@@ -118,6 +120,17 @@ async fn a_learner_is_compared_by_its_log_or_else_read_beside_one_voter() {
             assert_eq!(with_log(&etcd).await.0, 2, "etcd {minor}");
             etcd.damage(3, wrong, right).await;
         }
+        // The older record of one key becomes the current one of another.
+        let record = etcd.client().await.get("/ole", None).await.unwrap().kvs()[0].create_revision();
+        let older =
+            etcd.client().await.get("/ole", Some(GetOptions::new().with_revision(record))).await.unwrap();
+        let right = prost::Message::encode_to_vec(&older.kvs()[0].0);
+        let wrong = prost::Message::encode_to_vec(&etcd_client::proto::PbKeyValue {
+            key: b"/old".to_vec(),
+            ..older.kvs()[0].0.clone()
+        });
+        etcd.damage(3, &right, &wrong).await;
+        assert_eq!(with_log(&etcd).await.0, 2, "etcd {minor}");
     }
 }
 
