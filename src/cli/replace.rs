@@ -95,7 +95,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
     let mut object = arguments.object();
     if let Some((placement, hostname)) =
-        object.spec.placement.as_mut().zip(arguments.read_hostname(&host).await)
+        object.spec.placement.as_mut().zip(arguments.read_hostname(&host).await?)
     {
         placement.node_selector.insert(NODE.to_owned(), hostname);
     }
@@ -226,9 +226,13 @@ impl Arguments {
     }
 
     /// The label that selects the node of `--to-node`, if the user may read it. It can differ from the node's name.
-    async fn read_hostname(&self, host: &Host) -> Option<String> {
-        let node = host.global::<Node>().find(self.to_node.as_ref()?).await.ok()??;
-        node.labels().get(NODE).cloned()
+    async fn read_hostname(&self, host: &Host) -> Result<Option<String>, Problem> {
+        let Some(name) = &self.to_node else { return Ok(None) };
+        match host.global::<Node>().find(name).await {
+            Ok(Some(node)) => Ok(node.labels().get(NODE).cloned()),
+            Ok(None) | Err(Problem::Forbidden(..)) => Ok(None),
+            Err(problem) => Err(problem),
+        }
     }
 
     /// Checks that node and storage class exist, if the user may read them.
