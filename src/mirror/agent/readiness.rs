@@ -20,6 +20,7 @@ use crate::config::MirrorId;
 use crate::keyspace::Span;
 use crate::switchover::fence::find_without_writer;
 use crate::switchover::leases::listing::{list_ids, read_lease_details};
+use crate::switchover::leases::queues::MAX_QUEUE_LENGTH;
 use crate::switchover::leases::warnings::{Renewals, warnings_about_leases};
 use crate::switchover::revisions::{HEADROOM, LARGEST_GAP, MARGIN, may_compact, spare_revisions};
 use crate::switchover::site::{BothSides, Logins};
@@ -35,8 +36,8 @@ const GAP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Percentage of the follower's quota up to which it is padded before a switchover is requested.
 const PADDED_PERCENT: i64 = 50;
-/// Leases whose keys a check reads, with one request each.
-const MAX_CHECKED_LEASES: usize = 256;
+/// Leases whose keys a check reads, with one request each. They must suffice to see a queue that is too long.
+const MAX_CHECKED_LEASES: usize = 2 * MAX_QUEUE_LENGTH;
 
 /// An alarm with which etcd refuses all puts.
 #[derive(Clone, Copy, Debug)]

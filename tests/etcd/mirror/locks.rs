@@ -170,6 +170,18 @@ async fn only_leases_that_had_nothing_but_mirrored_keys_are_revoked_and_the_read
     assert!(!changes.iter().any(|change| change.key.starts_with(b"/k/") && change.value.is_none()));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_readiness_warns_of_a_queue_that_is_too_long_to_keep_its_order() {
+    let (pair, mut file) = guarded().await;
+    file.change(|config| config.leases = LeasePolicy::Recreate);
+    let mut client = pair.source.client().await;
+    for lease in 1..=257 {
+        lease_with(&mut client, lease, 3600, &[&format!("/k/lock/{lease:x}")]).await;
+    }
+    let Readiness { warnings, .. } = readiness(&Mirror::by_file(&file.path()), |_| true).await;
+    assert!(warnings.iter().any(|warning| warning.contains("too many waiters")), "{warnings:?}");
+}
+
 /// The leases of the contenders for `/k/lock`, in their order. No two may be tied.
 async fn queue(side: &Side) -> Vec<i64> {
     let options = GetOptions::new().with_prefix().with_sort(SortTarget::Create, SortOrder::Ascend);
