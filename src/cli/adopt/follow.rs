@@ -84,7 +84,7 @@ pub(super) async fn follow_handover(host: &Host, arguments: &Arguments) -> anyho
         {
             terminal::print("The handover has ended.\n")?;
             if is_given_back {
-                terminal::print(&advice_after_give(&kubectl, &arguments.name, &old_stateful_sets))?;
+                terminal::print(&advice_after_give(&kubectl, &cluster, &old_stateful_sets))?;
             } else {
                 report_leftovers(host, &kubectl, &claims).await?;
             }
@@ -300,19 +300,44 @@ fn steps_to_return_guest(set: &StatefulSet, kubectl: &str) -> Vec<Step> {
     state.into_iter().chain(claims).chain([start]).map(Step::Manual).collect()
 }
 
-fn advice_after_give(kubectl: &str, cluster: &str, old: &[StatefulSet]) -> String {
+fn advice_after_give(kubectl: &str, cluster: &EtcdCluster, old: &[StatefulSet]) -> String {
     const ROLLING: &str = r#"{"spec":{"updateStrategy":{"type":"RollingUpdate"}}}"#;
     let volumes = format!(
-        "To delete the EtcdCluster and its volumes:\n  {kubectl} delete ec {cluster}\n  {kubectl} delete pvc -l {}={cluster}\n",
-        names::CLUSTER
+        "To delete the EtcdCluster and its volumes:\n  {kubectl} delete ec {name}\n  {kubectl} delete pvc -l {}={name}\n",
+        names::CLUSTER,
+        name = cluster.name_any()
     );
+    let secrets = proposed_secrets(cluster).join(" ");
+    let secrets = (!secrets.is_empty()).then(|| {
+        format!(
+            "These Secrets still give access to the etcd. Unless something else uses them, delete them afterwards:\n  {kubectl} delete secret {secrets}\n"
+        )
+    });
     let held = old.iter().filter(|set| has_updates_held(set)).map(|set| {
         format!(
             "The StatefulSet {name} has the update strategy OnDelete. If you have set that for the handover, this sets it back and restarts the Pods; the next upgrade by Helm 4 needs --force-conflicts:\n  {kubectl} patch sts {name} --type=merge -p '{ROLLING}'\n",
             name = set.name_any()
         )
     });
-    [volumes].into_iter().chain(held).collect()
+    [volumes].into_iter().chain(secrets).chain(held).collect()
+}
+
+/// The Secrets of the spec that have the names which `adopt` proposes. Any other may belong to the old etcd.
+fn proposed_secrets(cluster: &EtcdCluster) -> Vec<&str> {
+    let (spec, name) = (&cluster.spec, cluster.name_any());
+    let login = spec.handover.as_ref().and_then(|handover| handover.auth_secret_ref.as_ref());
+    let tls = spec.tls.secrets.as_ref();
+    [
+        ("guests", login.map(|secret| &secret.name)),
+        ("jwt", spec.auth.jwt.as_ref().map(|jwt| &jwt.secret_ref.name)),
+        ("server", tls.map(|secrets| &secrets.server)),
+        ("peer", tls.map(|secrets| &secrets.peer)),
+        ("operator", tls.map(|secrets| &secrets.operator)),
+    ]
+    .into_iter()
+    .filter_map(|(suffix, secret)| secret.filter(|secret| **secret == format!("{name}-{suffix}")))
+    .map(String::as_str)
+    .collect()
 }
 
 /// The prefixes of the names of a StatefulSet's claims: all but the ordinal.
@@ -336,4 +361,24 @@ async fn report_leftovers(host: &Host, kubectl: &str, prefixes: &[String]) -> an
         ))?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::advice_after_give;
+
+    fn advice(spec: &Value) -> String {
+        let cluster = json!({"metadata": {"name": "main"}, "spec": spec});
+        advice_after_give("kubectl", &serde_json::from_value(cluster).unwrap(), &[])
+    }
+
+    #[test]
+    fn the_advice_after_a_give_names_only_the_secrets_that_adopt_has_proposed() {
+        let secrets = json!({"server": "main-server", "peer": "etcd-certs", "operator": "main-operator"});
+        let spec = json!({"tls": {"mode": "Secrets", "secrets": secrets}, "auth": {"jwt": {"secretRef": {"name": "main-jwt"}}}});
+        assert!(advice(&spec).ends_with("  kubectl delete secret main-jwt main-server main-operator\n"));
+        assert!(!advice(&json!({})).contains("secret"));
+    }
 }
