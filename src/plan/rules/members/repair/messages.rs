@@ -12,11 +12,11 @@ use crate::observed::replacement::Replacement;
 /// Pause before a failed repair is repeated.
 pub(crate) const REPAIR_RETRY_INTERVAL: SignedDuration = SignedDuration::from_mins(10);
 
-pub(super) fn common_cause(diagnoses: &[Diagnosis]) -> Finding {
+pub(super) fn common_cause(cluster: &str, diagnoses: &[Diagnosis]) -> Finding {
     let each: Vec<String> =
         diagnoses.iter().map(|diagnosis| format!("{}: {}", diagnosis.member.name, diagnosis.why)).collect();
     let message = format!(
-        "Several members have bad data at once, so there is a common cause: {}. None of them is replaced automatically. Check their storage, then replace one after the other: kubectl quorate replace.",
+        "Several members have bad data at once, so there is a common cause: {}. None of them is replaced automatically. Check their storage, then replace one after the other: kubectl quorate replace {cluster} MEMBER.",
         each.join("; ")
     );
     Finding::stalled(ClusterReason::RepairRefused, message).ranked(Rank::BlockedRepair)

@@ -85,7 +85,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         > 1
     {
         diagnoses.retain(|diagnosis| diagnosis.cause != ReplacementCause::Down);
-        plan.report(common_cause(&diagnoses));
+        plan.report(common_cause(&roster.inputs.desired.name, &diagnoses));
         return;
     }
     let Some(next) = diagnoses.first() else { return };
