@@ -36,6 +36,12 @@ fn are_meant_for(urls: &[String]) -> bool {
     endpoints().is_none_or(|meant| urls.iter().all(|url| meant.contains(url)))
 }
 
+/// The variables with credentials that belong to the etcd of `ETCDCTL_ENDPOINTS`, if that is set.
+pub(crate) fn bound_credentials() -> Vec<String> {
+    let names = ["USER", "PASSWORD", "AUTH_JWT_TOKEN", "CACERT", "CERT", "KEY"];
+    endpoints().map_or_default(|_| names.map(|name| format!("ETCDCTL_{name}")).to_vec())
+}
+
 /// The user and the password for these URLs, unless a flag has named another client certificate. They never become arguments, which
 /// other users of the machine can read.
 pub(crate) fn login(urls: &[String], certificate: Option<&Path>) -> Result<Option<Login>, Problem> {

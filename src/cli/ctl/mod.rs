@@ -30,7 +30,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use crate::connect::Host;
 use crate::exit::Exit;
 use crate::problem::Problem;
-use crate::{clusters, connect, terminal};
+use crate::{clusters, connect, etcdctl_variables, terminal};
 
 #[derive(clap::Args, Debug)]
 #[command(mut_arg("impersonated", |flag| flag.alias(None).long(connect::AS_USER)))]
@@ -160,6 +160,9 @@ async fn run_etcdctl(
     let forward = Forward::open(host, member).await?;
     let mut command = Command::new(&arguments.etcdctl);
     command.args(&arguments.rest).kill_on_drop(true);
+    for variable in etcdctl_variables::bound_credentials() {
+        command.env_remove(variable);
+    }
     match credentials {
         Some(credentials) => {
             let name = match &cluster.spec.tls.secrets {

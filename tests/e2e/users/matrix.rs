@@ -74,6 +74,10 @@ async fn matrix(home: &Story, app: &Story, minor: &str) {
         ];
         assert_eq!(attempts, [false; 5]);
         assert!(shell(home, &format!("quorate ctl main --as {own} -- put /shop/a b")).await.contains("OK"));
+        // A login in the variables is sent, unless it is meant for another etcd.
+        let read = "ETCDCTL_USER=other:wrong quorate ctl main --root -- get /shop/a";
+        assert!(shell(home, &format!("! {read}")).await.contains("authentication failed"));
+        shell(home, &format!("ETCDCTL_ENDPOINTS=https://localhost:1 {read}")).await;
     }
     root(home, "main").await.unwrap().put("/tenant/secret", "", None).await.unwrap();
     let fields = secret(app, "root-etcd").await.unwrap();
