@@ -212,7 +212,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "damage",
-        shows: "1,000 seeded cases of damage to a member's files end in a repair, or are harmless",
+        shows: "1,000 seeded cases of damage to a member's files are detected, or are harmless",
         run: Run::Tests("etcd", &["campaign::"]),
         variables: &[],
         minutes: 60,
