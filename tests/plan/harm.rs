@@ -1,7 +1,7 @@
 //! Objects of other applications stay as they are, and every voter is covered by the PodDisruptionBudget: one test of
 //! the planner for each known way to do harm.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::replacement::Phase;
 use quorate_etcd::MemberId;
@@ -383,6 +383,22 @@ fn a_failed_test_of_the_users_ca_is_no_acceptance() {
         found.credentials.users_ca = Some(Ok(ca.clone()));
         found.credentials.acceptance =
             [("main-0".to_owned(), Acceptance::Accepted), ("main-1".to_owned(), answer)].into();
+        let said = condition(&desired, &found, &plan(&desired, &found), "CertificatesValid");
+        assert!(said.0 == status && said.2.contains(words), "{said:?}");
+    }
+}
+
+#[test]
+fn a_ca_for_users_is_reported_before_it_expires() {
+    let (mut desired, mut found) = (with_secrets(&json!({})), healthy());
+    desired.spec.tls.ca_secret_ref = serde_json::from_value(json!({"name": "users"})).unwrap();
+    for (days, status, words) in
+        [(31, "True", "are valid"), (29, "False", "tls.crt of the Secret users expires")]
+    {
+        let pair = KeyPairPem { certificate: String::new(), key: String::new() };
+        let ends = found.now + SignedDuration::from_hours(24 * days);
+        found.credentials.users_ca =
+            Some(Ok(ClientCa { pair, chain: String::new(), trust: String::new(), ends }));
         let said = condition(&desired, &found, &plan(&desired, &found), "CertificatesValid");
         assert!(said.0 == status && said.2.contains(words), "{said:?}");
     }

@@ -100,7 +100,13 @@ fn first_end_in_secrets(Inputs { desired, observed }: Inputs<'_>) -> Option<CaEn
             CaEnd { secret: &chain.ca_secret, file: "ca.crt", time: anchor.expires }
         })
     });
-    ends.min_by_key(|end| end.time).filter(|end| end.time <= observed.now + desired.lifetimes.renew_before)
+    // The certificates of EtcdUsers end with the CA's `tls.crt`, even if `ca.crt` has a renewed one.
+    let signer = observed.credentials.users_ca.as_ref().and_then(|ca| ca.as_ref().ok());
+    let signer = desired.spec.tls.ca_secret_ref.as_ref().zip(signer);
+    let signer = signer.map(|(secret, ca)| CaEnd { secret: &secret.name, file: "tls.crt", time: ca.ends });
+    ends.chain(signer)
+        .min_by_key(|end| end.time)
+        .filter(|end| end.time <= observed.now + desired.lifetimes.renew_before)
 }
 
 #[derive(Debug)]
