@@ -660,7 +660,7 @@ fn operator_names_recovery(status: &EtcdClusterStatus) -> bool {
 fn advice_without_problem(cluster: &EtcdCluster, summary: &Summary) -> &'static str {
     match summary.state {
         State::Pending if cluster.status.as_ref().is_none_or(|status| status.conditions.is_empty()) => {
-            "Wait a few seconds. If it stays like this, the operator is not running: \
+            "Wait a few seconds. If it stays like this, the operator is not running, or does not watch this namespace: \
              kubectl get deployments -A -l app.kubernetes.io/name=quorate"
         }
         State::Deleting => "Nothing: it is being deleted.",

@@ -320,7 +320,7 @@ fn just_created() {
         &expect![[r#"
         main (default)  3.6  40d  ● PENDING - the operator has not seen it yet
 
-        What now  Wait a few seconds. If it stays like this, the operator is not running: kubectl get deployments -A -l app.kubernetes.io/name=quorate
+        What now  Wait a few seconds. If it stays like this, the operator is not running, or does not watch this namespace: kubectl get deployments -A -l app.kubernetes.io/name=quorate
     "#]],
     );
 }
