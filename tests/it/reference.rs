@@ -60,7 +60,7 @@ fn the_runbook_has_what_explain_prints() {
     for word in words {
         assert!(source.contains(&format!("### {word}\n")), "[{word}] in src/cli/reasons.md names no heading");
     }
-    let head = "Every reason, alert, state and condition, with what Quorate does and what is left for you. `kubectl quorate explain WORD` prints an entry.\n\
+    let head = "Every reason, state, condition and alert of the chart, with what Quorate does and what is left for you. `kubectl quorate explain WORD` prints an entry.\n\
         The examples use the EtcdCluster `main`; add `-n NAMESPACE`. To start from a symptom, see [troubleshooting.md](guides/troubleshooting.md).";
     // Released alerts link to this address.
     check(
