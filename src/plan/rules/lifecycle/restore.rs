@@ -63,7 +63,7 @@ pub fn failed(observed: &Observed, plan: &Plan) -> Option<String> {
 #[derive(Debug, thiserror::Error)]
 enum Restoring {
     #[error(
-        "The backup of spec.startFrom cannot be restored: {why}. Nothing was changed. Correct spec.startFrom, or remove givesUp to restart the cluster with its current data."
+        "The backup of spec.startFrom cannot be restored: {why}. Nothing was changed. Correct spec.startFrom, or remove it to restart the cluster with its current data."
     )]
     Failed { why: String },
     #[error(
