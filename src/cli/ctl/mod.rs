@@ -160,6 +160,8 @@ async fn run_etcdctl(
     let forward = Forward::open(host, member).await?;
     let mut command = Command::new(&arguments.etcdctl);
     command.args(&arguments.rest).kill_on_drop(true);
+    // etcdctl prefers the addresses of SRV records to its endpoints.
+    command.env_remove("ETCDCTL_DISCOVERY_SRV");
     for variable in etcdctl_variables::bound_credentials() {
         command.env_remove(variable);
     }
