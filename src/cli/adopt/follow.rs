@@ -307,11 +307,10 @@ fn advice_after_give(kubectl: &str, cluster: &EtcdCluster, old: &[StatefulSet]) 
         names::CLUSTER,
         name = cluster.name_any()
     );
-    let secrets = proposed_secrets(cluster).join(" ");
+    // No command is printed, because a Secret of such a name may be the user's own.
+    let secrets = proposed_secrets(cluster).join(", ");
     let secrets = (!secrets.is_empty()).then(|| {
-        format!(
-            "These Secrets still give access to the etcd. Unless something else uses them, delete them afterwards:\n  {kubectl} delete secret {secrets}\n"
-        )
+        format!("Then delete each of these Secrets that nothing else uses, because they give access to the etcd: {secrets}.\n")
     });
     let held = old.iter().filter(|set| has_updates_held(set)).map(|set| {
         format!(
@@ -378,7 +377,7 @@ mod tests {
     fn the_advice_after_a_give_names_only_the_secrets_that_adopt_has_proposed() {
         let secrets = json!({"server": "main-server", "peer": "etcd-certs", "operator": "main-operator"});
         let spec = json!({"tls": {"mode": "Secrets", "secrets": secrets}, "auth": {"jwt": {"secretRef": {"name": "main-jwt"}}}});
-        assert!(advice(&spec).ends_with("  kubectl delete secret main-jwt main-server main-operator\n"));
-        assert!(!advice(&json!({})).contains("secret"));
+        assert!(advice(&spec).ends_with(": main-jwt, main-server, main-operator.\n"));
+        assert!(!advice(&json!({})).contains("Secret"));
     }
 }
