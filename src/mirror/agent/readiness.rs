@@ -36,7 +36,7 @@ const GAP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Percentage of the follower's quota up to which it is padded before a switchover is requested.
 const PADDED_PERCENT: i64 = 50;
-/// Leases whose keys a check reads, with one request each. They must suffice to see a queue that is too long.
+/// Leases whose keys a check reads, with one request each. With fewer than a queue's limit, no queue would look too long.
 const MAX_CHECKED_LEASES: usize = 2 * MAX_QUEUE_LENGTH;
 
 /// An alarm with which etcd refuses all puts.

@@ -102,6 +102,8 @@ fn first_end_in_secrets(Inputs { desired, observed }: Inputs<'_>) -> Option<CaEn
     });
     // The certificates of EtcdUsers end with the CA's `tls.crt`, even if `ca.crt` has a renewed one.
     let signer = observed.credentials.users_ca.as_ref().and_then(|ca| ca.as_ref().ok());
+    // The expiry itself must not hold back the members' restarts. `CertificatesValid` reports it as a damaged Secret.
+    let signer = signer.filter(|ca| ca.ends > observed.now);
     let signer = desired.spec.tls.ca_secret_ref.as_ref().zip(signer);
     let signer = signer.map(|(secret, ca)| CaEnd { secret: &secret.name, file: "tls.crt", time: ca.ends });
     ends.chain(signer)
