@@ -323,7 +323,8 @@ fn advice_after_give(kubectl: &str, cluster: &EtcdCluster, old: &[StatefulSet]) 
 
 /// The Secrets of the spec that have the names which `adopt` proposes. Any other may belong to the old etcd.
 fn proposed_secrets(cluster: &EtcdCluster) -> Vec<&str> {
-    let (spec, name) = (&cluster.spec, cluster.name_any());
+    let spec = &cluster.spec;
+    let name = cluster.name_any();
     let login = spec.handover.as_ref().and_then(|handover| handover.auth_secret_ref.as_ref());
     let tls = spec.tls.secrets.as_ref();
     [
