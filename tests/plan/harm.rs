@@ -392,6 +392,8 @@ fn a_failed_test_of_the_users_ca_is_no_acceptance() {
 fn a_ca_for_users_is_reported_before_it_expires() {
     let (mut desired, mut found) = (with_secrets(&json!({})), healthy());
     desired.spec.tls.ca_secret_ref = serde_json::from_value(json!({"name": "users"})).unwrap();
+    // The fixture has peer URLs without TLS.
+    found.record.plain_peer_port = Some(2380);
     for (days, status, words) in
         [(31, "True", "are valid"), (29, "False", "tls.crt of the Secret users expires")]
     {
