@@ -36,10 +36,14 @@ fn are_meant_for(urls: &[String]) -> bool {
     endpoints().is_none_or(|meant| urls.iter().all(|url| meant.contains(url)))
 }
 
-/// The variables with credentials that belong to the etcd of `ETCDCTL_ENDPOINTS`, if that is set.
-pub(crate) fn bound_credentials() -> Vec<String> {
-    let names = ["USER", "PASSWORD", "AUTH_JWT_TOKEN", "CACERT", "CERT", "KEY"];
-    endpoints().map_or_default(|_| names.map(|name| format!("ETCDCTL_{name}")).to_vec())
+/// The variables with an etcd's addresses and credentials; none if no variable names an etcd.
+pub(crate) fn of_another_etcd() -> Vec<String> {
+    let addresses = ["ENDPOINTS", "DISCOVERY_SRV"];
+    if addresses.iter().all(|name| variable(name).is_none()) {
+        return Vec::new();
+    }
+    let credentials = ["USER", "PASSWORD", "AUTH_JWT_TOKEN", "CACERT", "CERT", "KEY"];
+    addresses.iter().chain(&credentials).map(|name| format!("ETCDCTL_{name}")).collect()
 }
 
 /// The user and the password for these URLs, unless a flag has named another client certificate. They never become arguments, which

@@ -160,9 +160,7 @@ async fn run_etcdctl(
     let forward = Forward::open(host, member).await?;
     let mut command = Command::new(&arguments.etcdctl);
     command.args(&arguments.rest).kill_on_drop(true);
-    // etcdctl prefers the addresses of SRV records to its endpoints.
-    command.env_remove("ETCDCTL_DISCOVERY_SRV");
-    for variable in etcdctl_variables::bound_credentials() {
+    for variable in etcdctl_variables::of_another_etcd() {
         command.env_remove(variable);
     }
     match credentials {

@@ -78,7 +78,7 @@ async fn matrix(home: &Story, app: &Story, minor: &str) {
         let read = "ETCDCTL_USER=other:wrong quorate ctl main --root -- get /shop/a";
         assert!(shell(home, &format!("! {read}")).await.contains("authentication failed"));
         shell(home, &format!("ETCDCTL_ENDPOINTS=https://localhost:1 {read}")).await;
-        shell(home, "ETCDCTL_DISCOVERY_SRV=localhost quorate ctl main --root -- get /shop/a").await;
+        shell(home, &format!("ETCDCTL_DISCOVERY_SRV=localhost {read}")).await;
     }
     root(home, "main").await.unwrap().put("/tenant/secret", "", None).await.unwrap();
     let fields = secret(app, "root-etcd").await.unwrap();
