@@ -116,7 +116,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if arguments.dry_run {
         let description = arguments.check_by_status(&status).map_err(Problem::Other)?;
         arguments.check_size(&cluster.spec.fitting_quota())?;
-        arguments.check_node_and_class(&host).await?;
+        if let Some(class) = &arguments.storage_class {
+            arguments.find_named(host.global::<StorageClass>(), class).await?;
+        }
         let spec = serde_saphyr::to_string(&created.spec).context("could not write the request as YAML")?;
         terminal::print(&format!("# It is possible, and nothing was changed yet. {description}\n{spec}"))?;
         return Ok(Exit::Done);
@@ -228,22 +230,24 @@ impl Arguments {
     /// The label that selects the node of `--to-node`, if the user may read it. It can differ from the node's name.
     async fn read_hostname(&self, host: &Host) -> Result<Option<String>, Problem> {
         let Some(name) = &self.to_node else { return Ok(None) };
-        match host.global::<Node>().find(name).await {
-            Ok(Some(node)) => Ok(node.labels().get(NODE).cloned()),
-            Ok(None) | Err(Problem::Forbidden(..)) => Ok(None),
-            Err(problem) => Err(problem),
-        }
+        let node = self.find_named(host.global::<Node>(), name).await?;
+        Ok(node.and_then(|node| node.labels().get(NODE).cloned()))
     }
 
-    /// Checks that node and storage class exist, if the user may read them.
-    async fn check_node_and_class(&self, host: &Host) -> anyhow::Result<()> {
-        if let Some(node) = &self.to_node {
-            check_exists(host.global::<Node>(), node).await?;
+    /// Reads an object that a flag names, if the user may. A missing one fails only a dry run, because it may still be created.
+    async fn find_named<K: Clone + Debug + DeserializeOwned>(
+        &self,
+        objects: Objects<'_, K>,
+        name: &str,
+    ) -> Result<Option<K>, Problem> {
+        match objects.find(name).await {
+            Ok(None) if self.dry_run => Err(Problem::Other(format!(
+                "it is impossible: there is no {name} among the {}",
+                objects.resource
+            ))),
+            Err(Problem::Forbidden(..)) => Ok(None),
+            found => found,
         }
-        if let Some(class) = &self.storage_class {
-            check_exists(host.global::<StorageClass>(), class).await?;
-        }
-        Ok(())
     }
 
     fn spec(&self) -> EtcdMemberReplacementSpec {
@@ -268,20 +272,6 @@ impl Arguments {
             placement: place.map(|node_selector| ReplacementPlacement { node_selector }),
             time_limit: "1h".to_owned(),
         }
-    }
-}
-
-async fn check_exists<K: Clone + Debug + DeserializeOwned>(
-    objects: Objects<'_, K>,
-    name: &str,
-) -> anyhow::Result<()> {
-    let resource = &objects.resource;
-    match objects.find(name).await {
-        Ok(Some(_)) | Err(Problem::Forbidden(..)) => Ok(()),
-        Ok(None) => {
-            Err(Problem::Other(format!("it is impossible: there is no {name} among the {resource}")).into())
-        }
-        Err(error) => Err(error.into()),
     }
 }
 

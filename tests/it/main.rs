@@ -38,9 +38,11 @@ mod released_constraints;
 mod released_objects;
 mod released_store;
 mod renovate;
+mod replace;
 mod rotation;
 mod schemas;
 mod snapshots;
+mod stand_in;
 #[path = "../shared/store_files.rs"]
 mod store_files;
 mod stores;

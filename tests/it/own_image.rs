@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use axum::http::StatusCode;
 use serde_json::json;
 
+use crate::stand_in::serve_as_apiserver;
+
 /// The first requests fail as during an outage, and all others are refused.
 #[tokio::test]
 async fn the_operator_waits_for_its_apiserver_and_ends_at_a_refusal() {
@@ -18,16 +20,7 @@ async fn the_operator_waits_for_its_apiserver_and_ends_at_a_refusal() {
         let status = json!({"status": "Failure", "code": code.as_u16(), "message": code.canonical_reason()});
         std::future::ready((code, status.to_string()))
     };
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let kubeconfig = json!({
-        "clusters": [{"name": "test", "cluster": {"server": format!("http://{}", listener.local_addr().unwrap())}}],
-        "users": [{"name": "test", "user": {}}],
-        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
-        "current-context": "test",
-    });
-    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, kubeconfig.to_string()).unwrap();
+    let file = serve_as_apiserver(axum::Router::new().fallback(answer)).await;
     let mut operator = tokio::process::Command::new(env!("CARGO_BIN_EXE_quorate"));
     operator
         .args(["operator", "--listen=127.0.0.1:0", "--identity=own"])

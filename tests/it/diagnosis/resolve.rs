@@ -7,6 +7,7 @@ use quorate_plan::names::KEEP_DATA_OF;
 use serde_json::{Value, json};
 
 use crate::program::quorate;
+use crate::stand_in::serve_as_apiserver;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn it_sets_only_the_annotation_and_waits_until_the_members_are_back() {
@@ -29,15 +30,7 @@ async fn it_sets_only_the_annotation_and_waits_until_the_members_are_back() {
         let cluster = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster", "metadata": metadata, "spec": {}, "status": status});
         std::future::ready(cluster.to_string())
     };
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let kubeconfig = json!({
-        "clusters": [{"name": "test", "cluster": {"server": format!("http://{}", listener.local_addr().unwrap())}}],
-        "contexts": [{"name": "test", "context": {"cluster": "test"}}],
-        "current-context": "test",
-    });
-    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, kubeconfig.to_string()).unwrap();
+    let file = serve_as_apiserver(axum::Router::new().fallback(answer)).await;
     for flag in ["--dry-run", "--wait=1m"] {
         let (code, text) = quorate(&[
             "resolve",
