@@ -58,9 +58,9 @@ pub enum Obstacle {
     )]
     Quota { quota: String, resource: String },
     #[error(
-        "its node {node} {why}, and no other node fits both the Pod and its volume. Undo that, or move the member with kubectl quorate replace."
+        "its node {node} {why}, and no other node fits both the Pod and its volume. Undo that, or move the member: {command}."
     )]
-    NoNode { node: String, why: Unfit },
+    NoNode { node: String, why: Unfit, command: Box<str> },
     #[error("the operator could not check it: {0}. It tries again within 30 s.")]
     Unchecked(String),
 }

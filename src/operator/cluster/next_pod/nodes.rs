@@ -48,6 +48,7 @@ pub(super) async fn check_nodes(
     if nodes::has_other_node(inputs, member, pod, reach.as_ref(), &candidates) {
         Ok(())
     } else {
-        Err(Obstacle::NoNode { node: name, why })
+        let command = format!("kubectl quorate replace {} {member}", desired.name).into();
+        Err(Obstacle::NoNode { node: name, why, command })
     }
 }

@@ -26,9 +26,9 @@ pub(crate) enum Wait<'a> {
     #[error("{0} The next member follows.")]
     NextMember(&'a str),
     #[error(
-        "Another member has bad data, too. Check their storage, then replace one after the other: kubectl quorate replace."
+        "Another member has bad data, too. Check their storage, then replace one after the other: kubectl quorate replace {cluster} MEMBER."
     )]
-    CommonCause,
+    CommonCause { cluster: &'a str },
     #[error(
         "The cluster has {voters} of {wanted} voters, and {learners} joining members. The replacement starts after that change."
     )]

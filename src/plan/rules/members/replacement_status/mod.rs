@@ -57,7 +57,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
                 Assessment::pending(Wait::UrgentRepair)
             }
             Phase::Running if roster.is_some_and(|roster| must_wait_for_other_bad_data(roster)) => {
-                Assessment::pending(Wait::CommonCause)
+                Assessment::pending(Wait::CommonCause { cluster: &desired.name })
             }
             Phase::Running => assess_running(inputs, roster, replacement, deferred),
             Phase::Pending => Assessment {

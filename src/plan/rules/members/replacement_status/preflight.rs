@@ -80,7 +80,7 @@ pub(crate) fn assess_pending(
         return Ok(Assessment::pending(scaling));
     }
     if is_left_to_a_user(roster, replacement, member) {
-        return Ok(Assessment::pending(Wait::CommonCause));
+        return Ok(Assessment::pending(Wait::CommonCause { cluster: &inputs.desired.name }));
     }
     if replacement.cause.is_repair() && !diagnosis::is_needed(inputs, member, replacement) {
         if may_fail_again(observed, member, replacement) {
