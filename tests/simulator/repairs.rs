@@ -6,7 +6,7 @@ use quorate_plan::observed::Observed;
 use quorate_plan::rules::plan;
 use serde_json::Value;
 
-use super::apiserver::{Request, text};
+use super::apiserver::{Request, identity, text};
 use super::guests::run;
 use super::story::{acts, harm, run_story_from, spec};
 use super::{World, operator};
@@ -49,12 +49,22 @@ pub(crate) fn cure(world: &mut World) {
 }
 
 /// If the operator suspects an edit, the user reverts it. The model keeps the edit, and ends the crashes instead.
+/// The user also deletes the claim of a damaged learner that has never answered.
 pub(crate) fn follow_advice(world: &mut World) {
     let conditions = world.cluster().map_or_default(|cluster| cluster["status"]["conditions"].to_string());
     if conditions.contains("Revert that edit") {
         for disk in world.disks.values_mut() {
             disk.garbled = false;
         }
+    }
+    let unanswered = conditions.split_once("and has never answered.");
+    let claim =
+        unanswered.and_then(|(_, advice)| advice.split_once("kubectl delete pvc ")?.1.split(' ').next());
+    // A learner that crashes for another cause must recover by itself.
+    let disk =
+        claim.and_then(|claim| world.disks.get(&identity(world.api.get("PersistentVolumeClaim", claim)?).1));
+    if let Some(claim) = claim.filter(|_| disk.is_some_and(|disk| disk.garbled)) {
+        super::strangers::removed(world, "PersistentVolumeClaim", claim);
     }
 }
 

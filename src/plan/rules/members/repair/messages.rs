@@ -32,10 +32,19 @@ pub(super) fn crashing_successor(name: &str, report: &GuardReport, repair: &Repl
     Finding::stalled(ClusterReason::RepairRefused, message).ranked(Rank::BlockedRepair)
 }
 
-/// Reports a voter that crashes with a version or with settings that no healthy member has.
-pub(super) fn crashing_after_edit(cluster: &str, name: &str, report: &GuardReport) -> Finding {
+/// Reports a learner that crashes before it has ever answered.
+pub(super) fn crashing_from_the_start(name: &str, report: &GuardReport) -> Finding {
     let message = format!(
-        "{name} keeps crashing ({}), and no healthy member has its version and settings. So the last edit may be the cause, and it is not replaced. Revert that edit: if {name} still crashes, it is replaced then. To replace it all the same: kubectl quorate replace {cluster} {name}.",
+        "{name} keeps crashing ({}), and has never answered. So the next member might crash too, and it is not replaced. Find the cause in its log: kubectl logs {name} --previous. Then try a new member: kubectl delete pvc {name} --wait=false.",
+        report.short_sentence()
+    );
+    Finding::stalled(ClusterReason::RepairRefused, message)
+}
+
+/// Reports a member that crashes with a version or with settings that no healthy member has.
+pub(super) fn crashing_after_edit(name: &str, report: &GuardReport, command: &str) -> Finding {
+    let message = format!(
+        "{name} keeps crashing ({}), and no healthy member has its version and settings. So the last edit may be the cause, and it is not replaced. Revert that edit: if {name} still crashes, it is replaced then. To replace it all the same: {command}.",
         report.short_sentence()
     );
     Finding::stalled(ClusterReason::RepairRefused, message)

@@ -32,7 +32,8 @@ use quorate_etcd::failure::Failure;
 use serde_json::json;
 
 use self::messages::{
-    Doubt, Obstacle, REPAIR_RETRY_INTERVAL, common_cause, crashing_after_edit, crashing_successor,
+    Doubt, Obstacle, REPAIR_RETRY_INTERVAL, common_cause, crashing_after_edit, crashing_from_the_start,
+    crashing_successor,
 };
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
@@ -127,15 +128,27 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 fn report_crashes_without_repair(roster: &Roster, plan: &mut Draft) {
     let Inputs { desired, observed } = roster.inputs;
     plan.report_all(roster.learners.iter().filter_map(|learner| {
-        let report = crashes::repeated_crash(observed, learner.pod?)?;
-        Some(crashing_successor(&learner.name, report, crashes::repair_of_predecessor(roster, learner)?))
+        let pod = learner.pod?;
+        let report = crashes::repeated_crash(observed, pod)?;
+        if let Some(repair) = crashes::repair_of_predecessor(roster, learner) {
+            return Some(crashing_successor(&learner.name, report, repair));
+        }
+        pod.failure()
+            .filter(|failure| matches!(failure, Failure::Unknown { .. } | Failure::Killed { .. }))?;
+        if !learner.volume?.started {
+            return Some(crashing_from_the_start(&learner.name, report));
+        }
+        let command = format!("kubectl delete pvc {} --wait=false", learner.name);
+        (!crashes::has_healthy_twin(observed, pod))
+            .then(|| crashing_after_edit(&learner.name, report, &command))
     }));
     plan.report_all(roster.voters.iter().filter_map(|voter| {
         // These failures have a remedy or an advice of their own.
         let is_unexplained =
             |pod: &&MemberPod| pod.fatal_failure().is_none() && pod.failure() != Some(Failure::BadFlags);
         let pod = voter.pod.filter(is_unexplained).filter(|pod| !crashes::has_healthy_twin(observed, pod))?;
-        Some(crashing_after_edit(&desired.name, &voter.name, crashes::repeated_crash(observed, pod)?))
+        let command = format!("kubectl quorate replace {} {}", desired.name, voter.name);
+        Some(crashing_after_edit(&voter.name, crashes::repeated_crash(observed, pod)?, &command))
     }));
 }
 
