@@ -19,7 +19,9 @@ use quorate_etcd::tls_failure::TlsFailure;
 use quorate_etcd::{ClusterId, MemberId};
 
 use crate::compare::find_differing_keys;
-use crate::compare::{Connected, compaction_hashes, compare, compare_keys};
+use crate::compare::{
+    Connected, NotCompared, compaction_hashes, compare, compare_keys, find_empty_passwords,
+};
 use crate::connect::{Dialer, Sessions};
 use crate::error::{chain, error_message};
 use crate::guest;
@@ -51,6 +53,16 @@ impl Dialled {
     #[must_use]
     pub fn logged_in(&self, login: Option<Login>) -> Self {
         Self { login, sessions: self.sessions.clone() }
+    }
+
+    async fn connect_each(
+        &self,
+        members: &BTreeMap<MemberId, WithCredentials>,
+    ) -> Result<Connected, NotCompared> {
+        let with_dialer = |(id, WithCredentials { participant, identity, login })| {
+            (id, (participant, self.logged_in(login.or(self.login.clone())).dialer(identity)))
+        };
+        Connected::with_dialers(members.clone().into_iter().map(with_dialer).collect()).await
     }
 
     fn dialer(&self, identity: Option<ClientIdentity>) -> Dialer {
@@ -144,14 +156,22 @@ impl Members for Dialled {
         revision: i64,
         progress: Progress,
     ) -> Asked<'_, Result<Hashes, NoAnswer>> {
-        let with_dialer = |(id, WithCredentials { participant, identity, login })| {
-            (id, (participant, self.logged_in(login.or(self.login.clone())).dialer(identity)))
-        };
-        let dialers = members.clone().into_iter().map(with_dialer).collect();
         Box::pin(async move {
             let compared =
-                async { compare_keys(&Connected::with_dialers(dialers).await?, revision, &progress).await };
+                async { compare_keys(&self.connect_each(&members).await?, revision, &progress).await };
             compared.await.map_err(|error| error.message(|id| name_of(&members.get(&id)?.participant)))
+        })
+    }
+
+    fn empty_passwords(
+        &self,
+        id: MemberId,
+        voter: WithCredentials,
+    ) -> Asked<'_, Result<Vec<Vec<u8>>, NoAnswer>> {
+        Box::pin(async move {
+            let voters = BTreeMap::from([(id, voter)]);
+            let found = async { find_empty_passwords(&self.connect_each(&voters).await?).await };
+            found.await.map_err(|error| error.message(|id| name_of(&voters.get(&id)?.participant)))
         })
     }
 

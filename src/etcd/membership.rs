@@ -114,6 +114,13 @@ pub trait Members: Send + Sync {
         progress: Progress,
     ) -> Asked<'_, Result<Hashes, NoAnswer>>;
 
+    /// The users whose password is empty at this voter. It sends its whole database for that.
+    fn empty_passwords(
+        &self,
+        id: MemberId,
+        voter: WithCredentials,
+    ) -> Asked<'_, Result<Vec<Vec<u8>>, NoAnswer>>;
+
     /// The first `limit` keys that differ between the members, or those that are found `within` this time.
     fn differing_keys(
         &self,

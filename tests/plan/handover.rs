@@ -150,6 +150,27 @@ fn a_learner_is_promoted_only_when_every_guest_has_dialled_it() {
 }
 
 #[test]
+fn an_empty_password_stops_a_promotion_and_a_removal_but_not_the_way_back() {
+    let mut removal = mixed(&[0, 1, 2], &[]);
+    removal.guests.heard = Some([].into());
+    removal.guests.asked.get_mut(&OLD[2]).unwrap().answer = Err(MemberError::other("refused"));
+    for mut observed in [mixed(&[0], &[1]), removal] {
+        assert_ne!(calls(&spec("Take"), &observed), []);
+        observed.guests.empty_passwords = vec![b"alice".to_vec()];
+        assert_eq!(calls(&spec("Take"), &observed), []);
+    }
+    let mut observed = mixed(&[0, 1], &[]);
+    observed.guests.empty_passwords = vec![b"alice".to_vec()];
+    assert!(plan(&spec("Try"), &observed).findings[0].message.contains("an empty password for alice."));
+    for _ in 0..3 {
+        observed.record = plan(&spec("Give"), &observed).record.unwrap_or(observed.record);
+    }
+    let findings = plan(&spec("Give"), &observed).findings;
+    assert!(findings[0].message.contains("main-1"), "{findings:?}");
+    assert_eq!(observed.record.leaving, Some(MemberId(1)));
+}
+
+#[test]
 fn a_learner_with_other_keys_is_replaced_once_after_the_log_has_moved_on() {
     let (desired, mut observed) = (spec("Take"), mixed(&[0], &[1]));
     observed.survey.insert("main-1".to_owned(), Ok(Answer { revision: 49, ..learner(1) }));

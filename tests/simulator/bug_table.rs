@@ -13,7 +13,7 @@ const ELSEWHERE: [(&[&str], &str); 5] = [
     (&["A-2"], "tests/plan/handover.rs"),
     (&["G-1", "G-2", "G-3", "G-4", "G-5", "G-6", "G-7"], "src/guard/tests"),
     (&["H-5"], "tests/plan/plan.rs"),
-    (&["H-7"], "tests/plan/handover.rs"),
+    (&["H-7", "H-8"], "tests/plan/handover.rs"),
     (&["I-18"], "tests/simulator/next_pod.rs"),
 ];
 /// The files that define invariants, as in `I-1: …`.

@@ -750,6 +750,11 @@ impl Members for Way {
         })
     }
 
+    /// The simulated etcd has no passwords.
+    fn empty_passwords(&self, _: MemberId, _: WithCredentials) -> Asked<'_, Result<Vec<Vec<u8>>, NoAnswer>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
     fn compare(
         &self,
         members: Participants,

@@ -5,6 +5,7 @@
 
 mod compactions;
 mod differences;
+mod empty_passwords;
 mod groups;
 mod history;
 mod keys;
@@ -119,6 +120,12 @@ pub(crate) async fn compare_keys(
     progress: &Progress,
 ) -> Result<Hashes, NotCompared> {
     Ok(keys::read_in_lockstep(members, Some(revision), progress).await?.into_compared(Subject::Keys).hashes)
+}
+
+/// The users whose password is empty in the first voter's database.
+pub(crate) async fn find_empty_passwords(members: &Connected) -> Result<Vec<Vec<u8>>, NotCompared> {
+    let Some(voter) = members.voters.first() else { return Ok(Vec::new()) };
+    empty_passwords::find_empty_passwords(voter, members.is_large).await
 }
 
 async fn compare_lists(members: &Connected, depth: Depth) -> Result<Compared, NotCompared> {

@@ -136,6 +136,16 @@ fn salt_and_digest(hash: &[u8]) -> Option<(&[u8], &[u8])> {
     (is_encoded && rest.len() == SALT_LENGTH + DIGEST_LENGTH).then(|| rest.split_at(SALT_LENGTH))
 }
 
+/// Each user with the hash of its password. A database with more than [`MAX_KEPT_BYTES`] of leases and users is left out.
+pub(super) async fn read_password_hashes(voter: &Member) -> Result<Vec<(Vec<u8>, Vec<u8>)>, NotCompared> {
+    voter.revision().await?;
+    let hash_of_user = |(key, value): (Key, Vec<u8>)| {
+        let Key::Password(user) = key else { return None };
+        Some((user, User::decode(value.as_slice()).ok()?.password))
+    };
+    Ok(read_records(voter).await?.into_iter().flatten().filter_map(hash_of_user).collect())
+}
+
 /// `None` if there are too many.
 async fn read_records(member: &Member) -> Result<Option<Records>, NotCompared> {
     let damaged = |damage: Damage| NotCompared::at(member.id, &format!("sends a damaged database: {damage}"));

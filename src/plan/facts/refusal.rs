@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use quorate_api::handover::Goal;
 use quorate_api::quantity::format_bytes;
 use quorate_etcd::ClusterId;
+use quorate_etcd::key::escaped;
 use quorate_etcd::survey::{Inspection, ListedMember, Tokens};
 
 use crate::actions::finding::Finding;
@@ -69,6 +70,10 @@ pub enum Refusal {
         "The keys differ: {0}. Stop no guest; replace the members whose data are wrong, or call the handover off with the goal Give."
     )]
     KeysDiffer(String),
+    #[error(
+        "The guests have an empty password for {0}. etcd 3.4 stores one if a newer member takes the request to set a password. Set each password again, with a guest as the only endpoint: etcdctl user passwd USER."
+    )]
+    EmptyPasswords(String),
     #[error(
         "{0} has other keys than the guests, like the learner before it: a client sends requests that only their etcd accepts. Upgrade them to the newest patch, then: kubectl delete pod,pvc {0}."
     )]
@@ -150,6 +155,14 @@ pub(crate) fn refusal_for_differing_keys(keys: &KeyHashes) -> Option<Refusal> {
     };
     (hashes.len() > 1)
         .then(|| Refusal::KeysDiffer(hashes.iter().map(describe_group).collect::<Vec<_>>().join(" against ")))
+}
+
+pub(crate) fn refusal_for_empty_passwords(guests: &Guests) -> Option<Refusal> {
+    const MAX_NAMES: usize = 10;
+    let users = &guests.empty_passwords;
+    let names: Vec<_> = users.iter().take(MAX_NAMES).map(|user| escaped(user)).collect();
+    let others = if users.len() > MAX_NAMES { " and others" } else { "" };
+    (!users.is_empty()).then(|| Refusal::EmptyPasswords(names.join(", ") + others))
 }
 
 fn wrong_id(desired: &Desired, found: ClusterId) -> Option<Refusal> {

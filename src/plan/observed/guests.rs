@@ -27,6 +27,8 @@ pub struct Guests {
     pub keys: Option<KeyHashes>,
     /// Why the comparison of keys keeps failing, if it does. `keys` is `None` then.
     pub keys_error: Option<String>,
+    /// The users whom that comparison has found with an empty password. Only checked while a guest runs etcd 3.4.
+    pub empty_passwords: Vec<Vec<u8>>,
     /// The members that answer the leader's heartbeats. Only asked while a guest is silent, and one of the cluster's own leads.
     pub heard: Option<BTreeSet<MemberId>>,
     /// The only member's own list. Only asked while it does not read with quorum, as after the addition of a voter.

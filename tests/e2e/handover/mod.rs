@@ -229,6 +229,40 @@ async fn etcd_3_4_is_adopted() {
 }
 
 #[tokio::test]
+async fn a_password_that_etcd_3_4_has_stored_empty_stops_its_adoption() {
+    story("adopt-password", async |story| {
+        let auth_of = async |pod: &str| {
+            let ip = story.api::<Pod>().get(pod).await.unwrap().status.unwrap().pod_ip.unwrap();
+            let log_in = async || as_root().connect(&client_address(&ip)).await.ok();
+            eventually("root logs in", log_in).await.auth_client()
+        };
+        let accepts = async |pod: &str, password: &str| {
+            auth_of(pod).await.authenticate("alice".to_owned(), password.to_owned()).await.is_ok()
+        };
+        install(story, "--set-string minor=3.4").await;
+        let options = etcd_client::UserAddOptions::new;
+        auth_of("etcd-0").await.user_add("alice", "old", Some(options())).await.unwrap();
+        auth_of("etcd-0").await.user_add("bob", "", Some(options().with_no_pwd())).await.unwrap();
+        adopt(story, "").await;
+        story.condition("Handover", "Trying").await;
+
+        auth_of("main-0").await.user_change_password("alice", "new").await.unwrap();
+        assert!(accepts("etcd-0", "").await);
+        goal(story, "Take").await;
+        let message = story.condition("Stalled", "HandoverRefused").await;
+        assert!(message.contains("an empty password for alice."), "{message}");
+        assert_eq!(story.status().await.members.iter().filter(|member| !member.joining).count(), 2);
+
+        auth_of("etcd-0").await.user_change_password("alice", "new").await.unwrap();
+        story.condition("Handover", "WaitingForGuest").await;
+        for pod in ["etcd-0", "etcd-2", "main-0", "main-2"] {
+            assert!(accepts(pod, "new").await && !accepts(pod, "").await, "{pod}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn etcd_3_5_with_auto_tls_is_adopted() {
     adopt_secure_and_upgrade("--set-string minor=3.5 --set autoTLS=true", "3.6").await;
 }

@@ -15,7 +15,7 @@ use quorate_client::survey::hashes;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, Login};
 use quorate_etcd::hash::{
-    Comparison, Depth, Hashes, Participant, Participants, Subject, compare, group_by_hash,
+    Comparison, Depth, Hashes, Participant, Participants, Subject, WithCredentials, compare, group_by_hash,
 };
 use quorate_etcd::membership::Members as _;
 use quorate_etcd::progress::Progress;
@@ -333,6 +333,26 @@ async fn alarms_and_auth_prevent_no_comparison_and_a_failure_names_the_member() 
             root.compare(members, None, Depth::Keys, Progress::default()).await.unwrap_err(),
             "m2 cannot be reached"
         );
+    }
+}
+
+#[tokio::test]
+async fn an_empty_password_is_found_whether_auth_is_on_or_off() {
+    for minor in minors() {
+        let mut etcd = Etcd::start(Settings::of(minor)).await;
+        etcd.user("alice", "", Vec::new()).await;
+        etcd.user("bob", "secret", Vec::new()).await;
+        let no_password = etcd_client::UserAddOptions::new().with_no_pwd();
+        etcd.client().await.user_add("carol", "", Some(no_password)).await.unwrap();
+        let (id, participant) = participants(&etcd).await.pop_first().unwrap();
+        let find = async |login| {
+            let voter = WithCredentials { participant: participant.clone(), identity: None, login };
+            Dialled::default().empty_passwords(id, voter).await.unwrap()
+        };
+        assert_eq!(find(None).await, [b"alice"], "{minor}");
+        etcd.enable_auth().await;
+        let root = Login { user: "root".to_owned(), password: "secret".to_owned() };
+        assert_eq!(find(Some(root)).await, [b"alice"], "{minor}");
     }
 }
 

@@ -3,6 +3,8 @@
 //!
 //! The keys are read at the highest revision that any guest or member has reported. At a lower one, a member that has skipped
 //! the last write would look equal.
+//!
+//! Beside guests with etcd 3.4, each comparison also looks for empty passwords (H-8).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +29,7 @@ const OBSERVATION_WAIT: Duration = Duration::from_millis(200);
 const REVISION_CATCH_UP_TIMEOUT: SignedDuration = SignedDuration::from_secs(5);
 /// Pause before keys that were all equal are compared again.
 const EQUAL_RESULT_LIFETIME: SignedDuration = SignedDuration::from_hours(1);
-/// Pause before keys that differ are compared again.
+/// Pause before a comparison that has found a fault is repeated.
 const DIFFERENT_RESULT_LIFETIME: SignedDuration = SignedDuration::from_mins(1);
 /// A failure is reported after this many in a row.
 const FAILURES_BEFORE_REPORT: u32 = 3;
@@ -37,11 +39,26 @@ const FAILURES_BEFORE_REPORT: u32 = 3;
 pub(crate) struct GuestKeys {
     members: Vec<MemberId>,
     target: Option<Target>,
-    reading: JoinSet<Result<KeyHashes, NoAnswer>>,
+    reading: JoinSet<Result<Outcome, NoAnswer>>,
     /// The last result, and when the comparison is repeated.
-    result: Option<(KeyHashes, Timestamp)>,
+    result: Option<(Outcome, Timestamp)>,
     progress: Progress,
     failures: Option<Failures>,
+}
+
+/// The result of one comparison.
+#[derive(Clone, Debug)]
+struct Outcome {
+    keys: KeyHashes,
+    empty_passwords: Vec<Vec<u8>>,
+}
+
+impl Outcome {
+    fn lifetime(&self) -> SignedDuration {
+        let is_clean =
+            self.keys.values().min() == self.keys.values().max() && self.empty_passwords.is_empty();
+        if is_clean { EQUAL_RESULT_LIFETIME } else { DIFFERENT_RESULT_LIFETIME }
+    }
 }
 
 /// The revision and the raft index that all members must reach before their keys are read, and since when that is awaited.
@@ -101,13 +118,10 @@ pub(super) async fn compare_guest_keys(
     }
     if let Ok(Some(Ok(read))) = tokio::time::timeout(OBSERVATION_WAIT, state.reading.join_next()).await {
         match read {
-            Ok(keys) => {
+            Ok(outcome) => {
                 state.failures = None;
-                let are_equal = keys.values().min() == keys.values().max();
-                state.result = Some((
-                    keys,
-                    now + if are_equal { EQUAL_RESULT_LIFETIME } else { DIFFERENT_RESULT_LIFETIME },
-                ));
+                let until = now + outcome.lifetime();
+                state.result = Some((outcome, until));
             }
             Err(why) => {
                 tracing::info!(
@@ -123,8 +137,9 @@ pub(super) async fn compare_guest_keys(
         state.failures.as_ref().filter(|failures| failures.count >= FAILURES_BEFORE_REPORT);
     observed.guests.keys_error = lasting_failures.map(|failures| failures.why.clone());
     // An earlier result does not count while the comparison keeps failing (W-5).
-    observed.guests.keys =
-        if lasting_failures.is_none() { state.result.as_ref().map(|(keys, _)| keys.clone()) } else { None };
+    let outcome = state.result.as_ref().filter(|_| lasting_failures.is_none()).map(|(outcome, _)| outcome);
+    observed.guests.keys = outcome.map(|outcome| outcome.keys.clone());
+    observed.guests.empty_passwords = outcome.map_or_default(|outcome| outcome.empty_passwords.clone());
     state
 }
 
@@ -147,13 +162,15 @@ impl GuestKeys {
             return;
         }
         self.target = None;
+        let old_guest = guest_to_check_for_empty_passwords(&members);
         let mut keys: KeyHashes = members.keys().map(|id| (*id, None)).collect();
         let at_revision = members.into_iter().filter(|(_, (_, answer))| answer.revision >= revision);
         let at_revision: BTreeMap<_, _> = at_revision.map(|(id, (member, _))| (id, member)).collect();
         // Without a voter there is nothing to read: only a learner has the revision.
         if at_revision.values().all(|member| member.participant.learner) {
             keys.extend(at_revision.keys().map(|id| (*id, Some(0))));
-            self.result = Some((keys, now + DIFFERENT_RESULT_LIFETIME));
+            self.result =
+                Some((Outcome { keys, empty_passwords: Vec::new() }, now + DIFFERENT_RESULT_LIFETIME));
             self.failures = None;
             return;
         }
@@ -162,7 +179,22 @@ impl GuestKeys {
         self.reading.spawn(async move {
             let hashes = etcd.compare_keys(at_revision, revision, progress).await?;
             keys.extend(hashes.into_iter().map(|(id, hash)| (id, Some(hash.hash))));
-            Ok(keys)
+            let empty_passwords = match old_guest {
+                Some((id, guest)) => etcd.empty_passwords(id, guest).await?,
+                None => Vec::new(),
+            };
+            Ok(Outcome { keys, empty_passwords })
         });
     }
+}
+
+/// A guest with etcd 3.4, once a newer member votes and so takes requests. The leader is preferred, because members copy its database.
+fn guest_to_check_for_empty_passwords(
+    members: &BTreeMap<MemberId, (WithCredentials, &Answer)>,
+) -> Option<(MemberId, WithCredentials)> {
+    let voters = members.iter().filter(|(_, (_, answer))| !answer.learner);
+    let (old, newer): (Vec<_>, Vec<_>) =
+        voters.partition(|(_, (_, answer))| answer.version.starts_with("3.4."));
+    let (id, (guest, _)) = old.into_iter().max_by_key(|(_, (guest, _))| guest.participant.is_leader)?;
+    (!newer.is_empty()).then(|| (*id, guest.clone()))
 }

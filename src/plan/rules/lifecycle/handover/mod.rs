@@ -20,6 +20,8 @@
 //! - H-5: a guest is removed only after all that answer were found to have the same keys.
 //! - H-6: nothing else stops a member. If another client removes one, nothing changes until the user has acted.
 //! - H-7: a guest is named only while every alias has its slice, and DNS has the names that it should have.
+//! - H-8: while a user is known to have an empty password, no member is added or promoted, and no guest is removed. etcd 3.4 stores
+//!   an empty password if a newer member has taken the request, and a member that copies such a guest would keep it.
 
 mod messages;
 
@@ -205,6 +207,11 @@ fn advance_handover(roster: &Roster, goal: Goal, plan: &mut Plan) {
         Goal::Give if roster.voters.is_empty() => plan.report(Stage::Given(desired)),
         Goal::Give if roster.healthy_guests() >= usize::from(voters) => plan.report(unhealthy_stage(roster)),
         Goal::Give => plan.report(Stage::AwaitsGuests { healthy: roster.healthy_guests(), voters }),
+        Goal::Try | Goal::Take
+            if let Some(refusal) = refusal::refusal_for_empty_passwords(&roster.inputs.observed.guests) =>
+        {
+            plan.report(refusal);
+        }
         Goal::Try | Goal::Take if wants_another_member(roster) => add_member(roster, goal, plan),
         Goal::Try if roster.guests.len() <= roster.voters.len() => plan.report(Stage::Outvoted),
         Goal::Try if roster.all_healthy() => plan.report(Stage::Trying(desired)),
