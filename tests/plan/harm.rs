@@ -407,6 +407,29 @@ fn a_ca_for_users_is_reported_before_it_expires() {
 }
 
 #[test]
+fn the_soonest_expiry_is_reported() {
+    let (mut desired, mut found) = (with_secrets(&json!({})), healthy());
+    desired.spec.tls.ca_secret_ref = serde_json::from_value(json!({"name": "users"})).unwrap();
+    found.record.plain_peer_port = Some(2380);
+    let now = found.now;
+    found.credentials.read_at = now;
+    let after = |days: i64| now + SignedDuration::from_hours(24 * days);
+    let pair = KeyPairPem { certificate: String::new(), key: String::new() };
+    found.credentials.users_ca =
+        Some(Ok(ClientCa { pair, chain: String::new(), trust: String::new(), ends: after(10) }));
+    for (days, secret) in [(1, "own-operator"), (20, "users")] {
+        let expiring = |secret: &str, days| SecretProblem {
+            secret: secret.to_owned(),
+            what: "tls.crt".to_owned(),
+            ends: Some(after(days)),
+        };
+        found.credentials.problems = vec![expiring("own-server", 25), expiring("own-operator", days)];
+        let (_, _, message) = condition(&desired, &found, &plan(&desired, &found), "CertificatesValid");
+        assert!(message.contains(&format!("the Secret {secret} ")), "{message}");
+    }
+}
+
+#[test]
 fn a_ca_that_etcd_skips_is_reported_while_the_members_serve() {
     let (desired, mut found) = (with_secrets(&json!({})), healthy());
     found.credentials.file_warning = Some("etcd ignores a CA.".to_owned());

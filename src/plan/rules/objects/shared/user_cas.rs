@@ -136,6 +136,18 @@ pub(super) enum CaProblem<'a> {
     LoadedUnknown { desired: &'a Desired, members: Vec<&'a str> },
 }
 
+impl CaProblem<'_> {
+    /// When connections begin to fail; `None` if they can fail already. An unknown time counts as the latest.
+    pub(super) fn coming_end(&self) -> Option<Timestamp> {
+        match self {
+            Self::Expired(_) | Self::LoadedExpired { .. } | Self::Unusable(_) => None,
+            Self::Expiring(end) => Some(end.time),
+            Self::RestartsPending { end, .. } | Self::RestartsHeld { end, .. } => Some(*end),
+            Self::LoadedUnknown { .. } => Some(Timestamp::MAX),
+        }
+    }
+}
+
 impl From<CaProblem<'_>> for Finding {
     fn from(problem: CaProblem) -> Self {
         match problem {
