@@ -4,20 +4,30 @@
 
 use bcrypt::HashParts;
 
+use super::lists::users_of;
 use super::member::{Member, NotCompared};
 use super::stored::read_password_hashes;
 use crate::pace::{LONG_DEADLINE, wait_for_turn};
 
 /// Costlier hashes are left out. etcd's default is 10, each step doubles the time, and this cost takes about a second.
 const MAX_COST: u32 = 14;
+/// The pages besides those of keys that are kept in memory, free ones included. That is enough for about 400,000 leases.
+const MAX_KEPT_BYTES: usize = 32 << 20;
+const TOO_MANY_PAGES: &str = "has too many leases or free pages for a check of its passwords; defragment the guests, or upgrade them to 3.5";
 
 pub(super) async fn find_empty_passwords(
     member: &Member,
     is_large: bool,
 ) -> Result<Vec<Vec<u8>>, NotCompared> {
+    // This request goes through the log, so the member has applied all earlier passwords afterwards.
+    if users_of(member).await?.is_empty() {
+        return Ok(Vec::new());
+    }
+    // Like the snapshot for a learner, this one may take long. A shorter deadline would leave large databases unchecked.
     let turn = wait_for_turn(1, is_large).await;
-    let read = tokio::time::timeout(LONG_DEADLINE, read_password_hashes(member)).await;
+    let read = tokio::time::timeout(LONG_DEADLINE, read_password_hashes(member, MAX_KEPT_BYTES)).await;
     let hashes = read.map_err(|_| NotCompared::at(member.id, "does not send its database in time"))??;
+    let hashes = hashes.ok_or_else(|| NotCompared::at(member.id, TOO_MANY_PAGES))?;
     drop(turn);
     let mut users = Vec::new();
     for (user, hash) in hashes {

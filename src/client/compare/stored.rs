@@ -136,33 +136,46 @@ fn salt_and_digest(hash: &[u8]) -> Option<(&[u8], &[u8])> {
     (is_encoded && rest.len() == SALT_LENGTH + DIGEST_LENGTH).then(|| rest.split_at(SALT_LENGTH))
 }
 
-/// Each user with the hash of its password. A database with more than [`MAX_KEPT_BYTES`] of leases and users is left out.
-pub(super) async fn read_password_hashes(voter: &Member) -> Result<Vec<(Vec<u8>, Vec<u8>)>, NotCompared> {
-    voter.revision().await?;
+/// Each user with the hash of its password; `None` if the pages besides those of keys exceed `max_bytes`.
+pub(super) async fn read_password_hashes(
+    voter: &Member,
+    max_bytes: usize,
+) -> Result<Option<BTreeMap<Vec<u8>, Vec<u8>>>, NotCompared> {
+    let Some(sieve) = read_snapshot(voter, max_bytes).await? else { return Ok(None) };
+    let records = records_in(sieve).map_err(|damage| damaged(voter, &damage))?;
     let hash_of_user = |(key, value): (Key, Vec<u8>)| {
         let Key::Password(user) = key else { return None };
         Some((user, User::decode(value.as_slice()).ok()?.password))
     };
-    Ok(read_records(voter).await?.into_iter().flatten().filter_map(hash_of_user).collect())
+    Ok(Some(records.into_iter().filter_map(hash_of_user).collect()))
 }
 
 /// `None` if there are too many.
 async fn read_records(member: &Member) -> Result<Option<Records>, NotCompared> {
-    let damaged = |damage: Damage| NotCompared::at(member.id, &format!("sends a damaged database: {damage}"));
-    let failed = |error| NotCompared::of(member.id, &error);
-    let mut stream = member.client().maintenance_client().snapshot().await.map_err(failed)?;
-    let mut sieve = Sieve::default();
-    while let Some(piece) = stream.message().await.map_err(failed)? {
-        sieve.push(piece.blob()).map_err(damaged)?;
-        if sieve.kept_bytes() > MAX_KEPT_BYTES {
-            return Ok(None);
-        }
-    }
+    let Some(sieve) = read_snapshot(member, MAX_KEPT_BYTES).await? else { return Ok(None) };
     let records = records_in(sieve);
     let is_whole = records.is_ok();
     let mut records = records.unwrap_or_default();
     records.insert(Key::Structure, vec![is_whole.into()]);
     Ok(Some(records))
+}
+
+/// `None` if the pages besides those of keys exceed `max_bytes`.
+async fn read_snapshot(member: &Member, max_bytes: usize) -> Result<Option<Sieve>, NotCompared> {
+    let failed = |error| NotCompared::of(member.id, &error);
+    let mut stream = member.client().maintenance_client().snapshot().await.map_err(failed)?;
+    let mut sieve = Sieve::default();
+    while let Some(piece) = stream.message().await.map_err(failed)? {
+        sieve.push(piece.blob()).map_err(|damage| damaged(member, &damage))?;
+        if sieve.kept_bytes() > max_bytes {
+            return Ok(None);
+        }
+    }
+    Ok(Some(sieve))
+}
+
+fn damaged(member: &Member, damage: &Damage) -> NotCompared {
+    NotCompared::at(member.id, &format!("sends a damaged database: {damage}"))
 }
 
 /// Records are encoded again, so that the way in which a version of etcd writes them does not matter. One that cannot be decoded stays as it is.

@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use old::{
-    adopt, adopt_release, as_root, client_address, clients_live, endpoints, goal, install, install_chart,
-    shell, start_clients, stop_guest, try_shell, under_load,
+    PASSWORD, adopt, adopt_release, as_root, client_address, clients_live, endpoints, goal, install,
+    install_chart, shell, start_clients, stop_guest, try_shell, under_load,
 };
 use quorate::api::EtcdCluster;
 use quorate_client::connect::Dialer;
 use quorate_client::error::chain;
+use quorate_etcd::address::Login;
 use serde_json::{Value, json};
 
 use crate::operator::kill_operators_once;
@@ -231,9 +232,11 @@ async fn etcd_3_4_is_adopted() {
 #[tokio::test]
 async fn a_password_that_etcd_3_4_has_stored_empty_stops_its_adoption() {
     story("adopt-password", async |story| {
+        let address_of = async |pod: &str| {
+            client_address(&story.api::<Pod>().get(pod).await.unwrap().status.unwrap().pod_ip.unwrap())
+        };
         let auth_of = async |pod: &str| {
-            let ip = story.api::<Pod>().get(pod).await.unwrap().status.unwrap().pod_ip.unwrap();
-            let log_in = async || as_root().connect(&client_address(&ip)).await.ok();
+            let log_in = async || as_root().connect(&address_of(pod).await).await.ok();
             eventually("root logs in", log_in).await.auth_client()
         };
         let accepts = async |pod: &str, password: &str| {
@@ -258,6 +261,24 @@ async fn a_password_that_etcd_3_4_has_stored_empty_stops_its_adoption() {
         for pod in ["etcd-0", "etcd-2", "main-0", "main-2"] {
             assert!(accepts(pod, "new").await && !accepts(pod, "").await, "{pod}");
         }
+
+        // An empty password of root locks the operator out of the guests.
+        auth_of("main-0").await.user_change_password("root", PASSWORD).await.unwrap();
+        let is_locked_out = async || {
+            let status = story.status().await;
+            status
+                .conditions
+                .iter()
+                .any(|condition| condition.message.contains("authentication failed"))
+                .then_some(())
+        };
+        eventually("the guests refuse the operator", is_locked_out).await;
+        auth_of("main-0").await.user_grant_role("alice", "root").await.unwrap();
+        let login = Login { user: "alice".to_owned(), password: "new".to_owned() };
+        let guest =
+            Dialer { login: Some(login), ..Dialer::default() }.connect(&address_of("etcd-0").await).await;
+        guest.unwrap().user_change_password("root", PASSWORD).await.unwrap();
+        story.condition("Handover", "WaitingForGuest").await;
     })
     .await;
 }

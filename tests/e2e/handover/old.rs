@@ -17,7 +17,7 @@ use serde_json::json;
 
 use crate::support::{Story, eventually};
 
-const PASSWORD: &str = "open sesame";
+pub(super) const PASSWORD: &str = "open sesame";
 
 pub(super) fn as_root() -> Dialer {
     let login = Login { user: "root".to_owned(), password: PASSWORD.to_owned() };

@@ -188,13 +188,11 @@ impl GuestKeys {
     }
 }
 
-/// A guest with etcd 3.4, once a newer member votes and so takes requests. The leader is preferred, because members copy its database.
+/// A guest with etcd 3.4. The leader is preferred, because members copy its database.
 fn guest_to_check_for_empty_passwords(
     members: &BTreeMap<MemberId, (WithCredentials, &Answer)>,
 ) -> Option<(MemberId, WithCredentials)> {
-    let voters = members.iter().filter(|(_, (_, answer))| !answer.learner);
-    let (old, newer): (Vec<_>, Vec<_>) =
-        voters.partition(|(_, (_, answer))| answer.version.starts_with("3.4."));
-    let (id, (guest, _)) = old.into_iter().max_by_key(|(_, (guest, _))| guest.participant.is_leader)?;
-    (!newer.is_empty()).then(|| (*id, guest.clone()))
+    let old = members.iter().filter(|(_, (_, answer))| !answer.learner && answer.version.starts_with("3.4."));
+    let (id, (guest, _)) = old.max_by_key(|(_, (guest, _))| guest.participant.is_leader)?;
+    Some((*id, guest.clone()))
 }
