@@ -20,7 +20,7 @@ use crate::selection::Selection;
 use crate::session::{self, Job};
 use crate::state::{Cluster, Kind};
 use crate::tally::{Beginning, Tally};
-use crate::{images, process, workspace};
+use crate::{control_plane, images, process, workspace};
 
 /// One node more than most clusters have members: if a node dies, its member can move to another.
 const NODES: u8 = 4;
@@ -192,6 +192,8 @@ impl Plan {
     pub(crate) fn run_on(&self, name: &str, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
         let cluster = Cluster::existing(name)?;
         lifecycle::load(&cluster, &self.images)?;
+        // The image keeps its tag, so an operator from earlier stories would go on running the former build.
+        control_plane::kubectl(&cluster, &["--namespace=quorate-system", "delete", "pods", "--all"])?;
         self.stories(&[("stories", &cluster, at_once(cluster.kind), Vec::new())], stop, tally)
     }
 
