@@ -699,6 +699,14 @@ fn no_history_breaks_an_invariant() {
     }
 }
 
+/// In this history the target is restored during a count, and another client then writes at a revision that the count has seen.
+#[test]
+fn a_count_is_repeated_after_a_restore_of_the_target() {
+    let report = history(2_070_573_983, Bug::None);
+    assert_eq!(report.violation, None, "{}", report.journal.join("\n"));
+    assert!(report.journal.iter().any(|line| line == "target restored"), "the seed has another history");
+}
+
 #[test]
 fn every_planted_bug_is_found() {
     let mut table = String::new();

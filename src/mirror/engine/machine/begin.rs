@@ -27,6 +27,7 @@ const MAX_FORMER_CONFIGS: usize = 4;
 impl Machine {
     /// Handles the mirror's own keys in the target, which are read first.
     pub(super) fn accept_own_keys(&mut self, own: OwnKeys) {
+        self.drop_clearance_after_rollback(own.revision);
         match self.check_own_keys(&own) {
             Ok(()) => self.own = own,
             Err(stop) => self.stop(*stop),
@@ -331,6 +332,8 @@ impl Machine {
             // The former agent has begun another configuration since the count.
             self.clearance = None;
         }
+        // The takeover has made one revision itself.
+        self.drop_clearance_after_rollback(revision - 1);
         self.begin_foreign_checks(&checkpoint, stored.modified, revision);
         let is_edited = !checkpoint.config.is(&self.settings.config);
         self.position = checkpoint.position.clone();

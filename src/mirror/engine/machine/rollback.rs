@@ -9,7 +9,7 @@
 //! `--bump-revision --mark-compacted` prevents that. Such a restore during a scan may also remove keys that the scan has skipped,
 //! which only a resync brings back.
 
-use super::state::Record;
+use super::state::{Count, Record};
 use super::{Machine, OwnKeys};
 use crate::engine::transaction::{Guard, OwnKey};
 
@@ -33,6 +33,16 @@ impl Machine {
         let checkpoint =
             || Guard::ModifiedSince(self.settings.id.key("checkpoint"), self.checkpoint_revision);
         self.newest_record_guard().unwrap_or_else(checkpoint)
+    }
+
+    /// Has the count repeated if the target, which is at `revision`, has lost revisions that the count has seen. Other clients' next
+    /// writes reuse those revisions, and would pass as counted.
+    pub(super) fn drop_clearance_after_rollback(&mut self, revision: i64) {
+        if self.clearance.is_some() && revision < self.count.target_revision.max(self.count.newest_change) {
+            self.clearance = None;
+            self.count = Count::default();
+            self.foreign.newest = self.foreign.newest.min(revision);
+        }
     }
 
     /// Whether the target's revision or one of its records is older than this run has seen.
