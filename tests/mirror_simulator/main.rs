@@ -9,6 +9,7 @@ mod etcd;
 mod judge;
 mod locks;
 mod pair;
+mod restores;
 mod sites;
 mod slow;
 
@@ -697,14 +698,6 @@ fn no_history_breaks_an_invariant() {
             assert!(count > histories_run / 200, "something hardly happens: {total:?}");
         }
     }
-}
-
-/// In this history the target is restored during a count, and another client then writes at a revision that the count has seen.
-#[test]
-fn a_count_is_repeated_after_a_restore_of_the_target() {
-    let report = history(2_070_573_983, Bug::None);
-    assert_eq!(report.violation, None, "{}", report.journal.join("\n"));
-    assert!(report.journal.iter().any(|line| line == "target restored"), "the seed has another history");
 }
 
 #[test]
