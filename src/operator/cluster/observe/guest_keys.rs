@@ -137,7 +137,8 @@ pub(super) async fn compare_guest_keys(
         state.failures.as_ref().filter(|failures| failures.count >= FAILURES_BEFORE_REPORT);
     observed.guests.keys_error = lasting_failures.map(|failures| failures.why.clone());
     // An earlier result does not count while the comparison keeps failing (W-5).
-    let outcome = state.result.as_ref().filter(|_| lasting_failures.is_none()).map(|(outcome, _)| outcome);
+    let outcome =
+        if lasting_failures.is_none() { state.result.as_ref().map(|(outcome, _)| outcome) } else { None };
     observed.guests.keys = outcome.map(|outcome| outcome.keys.clone());
     observed.guests.empty_passwords = outcome.map_or_default(|outcome| outcome.empty_passwords.clone());
     state
