@@ -101,9 +101,10 @@ impl Records {
         self.others.iter().map(|other| &other.closure).collect()
     }
 
-    /// Whether another mirror's fence has changed since these records were read.
+    /// Whether another mirror has written its fence since these records were read. A confirmation with the same value counts,
+    /// because it fails [`Self::write`] too.
     pub(super) async fn are_outdated(&self, client: &Client) -> Result<bool, RecordError> {
-        Ok(self.has_other_mirrors && Self::read(client, &self.own.id).await?.others() != self.others())
+        Ok(self.has_other_mirrors && Self::read(client, &self.own.id).await?.others != self.others)
     }
 
     /// Fails if a record has changed that this one depends on.

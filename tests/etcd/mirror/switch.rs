@@ -639,6 +639,36 @@ fn writers(etcd: &Etcd, secrets: &TempDir) -> Writers {
     }
 }
 
+/// A mirror confirms its fence by writing the same record again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fence_succeeds_while_another_mirror_confirms_its_own() {
+    let mut etcd = Etcd::start(Settings::of("3.6")).await;
+    let secrets = TempDir::new().unwrap();
+    etcd.user(WRITERS, WRITERS, vec![Permission::read_write("/k/").with_prefix()]).await;
+    etcd.enable_auth().await;
+    let side = |id: &str, prefix: &str| Writers {
+        id: MirrorId::new(id).unwrap(),
+        spans: vec![Span::of_prefix(prefix.as_bytes())],
+        ..writers(&etcd, &secrets)
+    };
+    let (other, edited) = (side("other", "/k/one/"), side("own", "/k/three/"));
+    fence(&other).await.unwrap();
+    fence(&side("own", "/k/two/")).await.unwrap();
+
+    let mut client = etcd.client().await;
+    let key = other.id.key("fence");
+    let record = client.get(key.clone(), None).await.unwrap().kvs()[0].value().to_vec();
+    let confirmations = async {
+        let begun = Instant::now();
+        while begun.elapsed() < Duration::from_secs(3) {
+            // etcd may refuse a write while permissions change.
+            drop(client.put(key.clone(), record.clone(), None).await);
+        }
+    };
+    tokio::join!(fence(&edited), confirmations).0.unwrap();
+    holds(&other).await.unwrap();
+}
+
 /// On every minor: all permissions are restored, wherever a crash happened.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn permissions_are_restored_exactly_after_every_crash() {
