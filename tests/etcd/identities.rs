@@ -66,7 +66,8 @@ impl Provider {
         std::fs::read_to_string(self.identity_file()).unwrap()
     }
 
-    /// Answers with a new token and its life, if the request has the Pod's current identity where `accepts` expects it.
+    /// Answers with a new token and its life, if the request has the Pod's identity where `accepts` expects it.
+    /// As in Kubernetes, a replaced identity stays valid. Its tokens are too short for a part, so the program must read the next one.
     fn endpoint(
         self: &Arc<Self>,
         accepts: fn(&http::request::Parts, &str, &str) -> bool,
@@ -78,10 +79,12 @@ impl Provider {
             Box::pin(async move {
                 let (head, body) = request.into_parts();
                 let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
-                let identity = provider.identity();
-                if !accepts(&head, &String::from_utf8_lossy(&body), &identity) {
+                let body = String::from_utf8_lossy(&body);
+                let valid = [provider.identity(), FIRST_IDENTITY.to_owned()];
+                let Some(identity) = valid.into_iter().find(|identity| accepts(&head, &body, identity))
+                else {
                     return StatusCode::BAD_REQUEST.into_response();
-                }
+                };
                 let life = if identity == FIRST_IDENTITY { SHORT_LIFE } else { Duration::from_hours(1) };
                 let mut tokens = provider.tokens.lock().unwrap();
                 tokens.push(Instant::now() + life);
