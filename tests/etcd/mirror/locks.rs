@@ -149,7 +149,7 @@ async fn only_leases_that_had_nothing_but_mirrored_keys_are_revoked_and_the_read
     file.change(|config| config.ignore = vec!["/k/local/.*".to_owned()]);
     let mut client = pair.source.client().await;
     lease_with(&mut client, 1, 604_800, &["/k/token"]).await;
-    lease_with(&mut client, 2, 60, &["/k/lock/2", "/k/local/shared"]).await;
+    lease_with(&mut client, 2, 900, &["/k/lock/2", "/k/local/shared"]).await;
     lease_with(&mut client, 3, 600, &["/k/local/own"]).await;
     lease_with(&mut client, 4, 600, &[]).await;
     let agent = Mirror::by_file(&file.path());
@@ -163,7 +163,7 @@ async fn only_leases_that_had_nothing_but_mirrored_keys_are_revoked_and_the_read
     until("the copy begins to expire", async || granted_ttl(&pair.target, copy().await).await < 800_000)
         .await;
     until("the old leases are revoked", async || own(&pair.source, "sessions").await.is_none()).await;
-    for (lease, ttl) in [(1, 0), (2, 60), (3, 600), (4, 600)] {
+    for (lease, ttl) in [(1, 0), (2, 900), (3, 600), (4, 600)] {
         assert_eq!(granted_ttl(&pair.source, lease).await, ttl, "the lease {lease}");
     }
     let changes = recorder.all(&pair.source.etcd).await;
