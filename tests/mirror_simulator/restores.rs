@@ -13,30 +13,39 @@ fn put_and_delete(pair: &mut Pair) {
     }
 }
 
-/// After each step up to the takeover, the target is restored. Another client then writes at a revision that the count has seen.
+/// A mirror that has made this many steps, after which its target is restored; `None` if it has taken over by then.
+fn restored_after(steps: usize) -> Option<Pair> {
+    let mut pair = Pair::new(0, Config::whole(), Bug::None);
+    pair.write(vec![("/key".to_owned(), Some("of the source".to_owned()), 0)]);
+    put_and_delete(&mut pair);
+    let backup = pair.target.clone();
+    put_and_delete(&mut pair);
+    pair.start(Mode::Follow, None);
+    (0..steps).for_each(|_| pair.advance(0, false));
+    if pair.target.stored(&MirrorId::new("default").unwrap().key("owner")).is_some() {
+        return None;
+    }
+    pair.target = backup;
+    pair.restored += 1;
+    Some(pair)
+}
+
+/// After each step up to the takeover, the target is restored. After each further step, another client writes.
 #[test]
 fn a_count_is_repeated_after_a_restore_of_the_target() {
-    let owner = MirrorId::new("default").unwrap().key("owner");
-    for steps in 0.. {
-        let mut pair = Pair::new(0, Config::whole(), Bug::None);
-        pair.write(vec![("/key".to_owned(), Some("of the source".to_owned()), 0)]);
-        put_and_delete(&mut pair);
-        let backup = pair.target.clone();
-        put_and_delete(&mut pair);
-        pair.start(Mode::Follow, None);
-        (0..steps).for_each(|_| pair.advance(0, false));
-        if pair.target.stored(&owner).is_some() {
-            assert!(steps > 4, "the mirror has not counted");
-            return;
+    const MAX_DELAY: usize = 40;
+    let takeover = (0..WARM_UP).find(|steps| restored_after(*steps).is_none()).unwrap();
+    assert!(takeover > 4, "the mirror has not counted");
+    for steps in 0..takeover {
+        for delay in 0..MAX_DELAY {
+            let mut pair = restored_after(steps).unwrap();
+            (0..delay).for_each(|_| pair.advance(0, false));
+            make_foreign(&mut pair, "/key");
+            (0..WARM_UP).for_each(|round| calm_round(&mut pair, round));
+            let value = pair.target.stored(b"/key").unwrap().value;
+            let journal = pair.journal.join("\n");
+            assert!(STRANGERS.contains(&value.as_slice()), "after {steps} and {delay} steps:\n{journal}");
         }
-        assert!(steps < WARM_UP, "the mirror does not take over");
-
-        pair.target = backup;
-        pair.restored += 1;
-        make_foreign(&mut pair, "/key");
-        (0..WARM_UP).for_each(|round| calm_round(&mut pair, round));
-        let value = pair.target.stored(b"/key").unwrap().value;
-        assert!(STRANGERS.contains(&value.as_slice()), "after {steps} steps:\n{}", pair.journal.join("\n"));
     }
 }
 
