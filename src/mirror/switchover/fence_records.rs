@@ -101,9 +101,13 @@ impl Records {
         self.others.iter().map(|other| &other.closure).collect()
     }
 
-    /// Whether another mirror has written its fence since these records were read. A confirmation with the same value counts,
-    /// because it fails [`Self::write`] too.
+    /// Whether another mirror's fence has changed since these records were read.
     pub(super) async fn are_outdated(&self, client: &Client) -> Result<bool, RecordError> {
+        Ok(self.has_other_mirrors && Self::read(client, &self.own.id).await?.others() != self.others())
+    }
+
+    /// Like [`Self::are_outdated`], but a confirmation with the same value counts, because it fails [`Self::write`] too.
+    pub(super) async fn were_rewritten(&self, client: &Client) -> Result<bool, RecordError> {
         Ok(self.has_other_mirrors && Self::read(client, &self.own.id).await?.others != self.others)
     }
 

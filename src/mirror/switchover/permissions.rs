@@ -124,7 +124,7 @@ pub(crate) async fn remove_permissions(side: &Writers, purpose: Purpose<'_>) -> 
             let mut survey = Survey::read(side, purpose).await?;
             let removed = match survey.adjust(side, purpose).await {
                 Ok(removed) => removed,
-                Err(error) if !survey.is_outdated(side).await.unwrap_or(false) => return Err(error),
+                Err(error) if !survey.was_interrupted(side).await => return Err(error),
                 Err(_) => {
                     was_unchanged = false;
                     continue;
@@ -316,6 +316,15 @@ impl Survey {
             return Ok(false);
         }
         self.records.are_outdated(&connect_as_root(&side.root).await?).await.map_err(of_records(&side.root))
+    }
+
+    /// Whether another mirror has written its fence since this survey, which explains a failed write.
+    async fn was_interrupted(&self, side: &Writers) -> bool {
+        if !self.records.has_other_mirrors {
+            return false;
+        }
+        let Ok(client) = connect_as_root(&side.root).await else { return false };
+        self.records.were_rewritten(&client).await.unwrap_or(false)
     }
 
     fn fenced<'a>(&'a self, side: &'a Writers) -> Fenced<'a> {
