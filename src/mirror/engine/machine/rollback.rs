@@ -41,6 +41,8 @@ impl Machine {
         if self.clearance.is_some() && revision < self.count.target_revision.max(self.count.newest_change) {
             self.clearance = None;
             self.count = Count::default();
+            // The next count begins at the higher of these two.
+            self.own.revision = self.own.revision.min(revision);
             self.foreign.newest = self.foreign.newest.min(revision);
         }
     }
